@@ -49,7 +49,7 @@ pub(crate) fn log_changes(old: &Image, new: &Image, delta: &Delta) {
     let configs = |image: &Image, resource: &ConfigResource| {
         image.configs(resource).map_or_else(|| none.clone(), |configs| (**configs).clone())
     };
-    for resource in &delta.configs {
+    for resource in delta.configs.iter().filter(|one| **one != ConfigResource::controller_state()) {
         let (before, now) = (configs(old, resource), configs(new, resource));
         tracing::info!(
             kind = ?resource.kind,

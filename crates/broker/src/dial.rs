@@ -10,9 +10,6 @@ use headwater_client::{Address, CallError, Connection, ConnectionConfig, Securit
 use headwater_node::replica_fetch::ReplicaIdentity;
 use headwater_node::{PeerConnection, PeerIdentity, View};
 use headwater_protocol::Request;
-use headwater_protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource,
-};
 use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -24,9 +21,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a broker may take to identify itself.
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The resource type of a broker in DescribeConfigs.
-const BROKER_RESOURCE: i8 = 4;
 
 /// The `client.id` prefixes that identify connections from other brokers.
 pub(crate) const CLIENT_ID_PREFIXES: [&str; 6] = [
@@ -225,24 +219,10 @@ impl Target {
             Some(peer) if !has_known_folder(&peer) => {
                 "a broker with the same ids and other log directories".to_owned()
             }
-            None if self.has_wrong_id(&connection).await? => "another broker".to_owned(),
-            Some(_) | None => return Ok(connection),
+            Some(_) => return Ok(connection),
+            None => "a broker that does not identify itself".to_owned(),
         };
         Err(PeerError::WrongNode { at, found })
-    }
-
-    /// Returns whether the peer's broker id differs from the expected one. A Headwater 0.1.0 broker does not report its
-    /// id, but it rejects a DescribeConfigs request for any other broker's id.
-    async fn has_wrong_id(&self, connection: &Connection) -> Result<bool, CallError> {
-        let resource = DescribeConfigsResource {
-            resource_type: BROKER_RESOURCE,
-            resource_name: self.broker.to_string().into(),
-            configuration_keys: Some(vec!["node.id".into()]),
-            ..Default::default()
-        };
-        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let response = call(connection, &request, IDENTITY_TIMEOUT).await?;
-        Ok(response.results.iter().any(|one| one.error_code == ErrorCode::InvalidRequest.code()))
     }
 }
 
@@ -307,8 +287,5 @@ pub(crate) mod tests {
         let connection = target.dial_any(&addresses, &config).await.unwrap();
         let response = call(&connection, &PeerIdentity::request(), IDENTITY_TIMEOUT).await.unwrap();
         assert_eq!(PeerIdentity::read_from(&response).unwrap().folders, target.directory_ids);
-
-        assert!(!target.has_wrong_id(&connection).await.unwrap());
-        assert!(Target { broker: BrokerId(3), ..target }.has_wrong_id(&connection).await.unwrap());
     }
 }

@@ -383,6 +383,7 @@ async fn send(to: &Connection, request: &OutboundRequest) -> Result<PeerResponse
 mod tests {
     use super::*;
     use crate::dial::tests::target;
+    use headwater_node::PeerIdentity;
     use headwater_protocol::header::{RequestHeader, encode_response};
     use headwater_protocol::messages::api_versions::{
         ApiVersion, ApiVersionsRequest, ApiVersionsResponse,
@@ -390,7 +391,6 @@ mod tests {
     use headwater_protocol::messages::describe_cluster::{
         DescribeClusterRequest, DescribeClusterResponse,
     };
-    use headwater_protocol::messages::describe_configs::DescribeConfigsRequest;
     use headwater_protocol::messages::fetch::{
         FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
     };
@@ -421,14 +421,10 @@ mod tests {
         }
     }
 
-    /// Acts as a Headwater 0.1.0 leader that answers every fetch with `response`, until the follower closes the
+    /// Acts as a leader that answers every fetch with `response`, until the follower closes the
     /// connection.
     async fn fake_leader(mut socket: TcpStream, response: FetchResponse) -> std::io::Result<()> {
-        let apis = [
-            (ApiKey::Fetch, FETCH_VERSION),
-            (ApiKey::DescribeConfigs, 4),
-            (ApiKey::DescribeCluster, 2),
-        ];
+        let apis = [(ApiKey::Fetch, FETCH_VERSION), (ApiKey::DescribeCluster, 2)];
         let apis = apis.map(|(key, version)| ApiVersion {
             api_key: key.code(),
             min_version: version,
@@ -436,7 +432,9 @@ mod tests {
             ..ApiVersion::default()
         });
         let versions = ApiVersionsResponse { api_keys: apis.into(), ..Default::default() };
-        let cluster = DescribeClusterResponse { cluster_id: "ours".into(), ..Default::default() };
+        let mut cluster =
+            DescribeClusterResponse { cluster_id: "ours".into(), ..Default::default() };
+        PeerIdentity { broker: BrokerId(1), folders: Vec::new() }.write_to(&mut cluster);
         loop {
             let mut request = vec![0; socket.read_u32().await? as usize];
             socket.read_exact(&mut request).await?;
@@ -447,11 +445,6 @@ mod tests {
                 ApiKey::DescribeCluster => {
                     encoded::<DescribeClusterRequest>(&cluster, api_version, correlation_id)
                 }
-                ApiKey::DescribeConfigs => encoded::<DescribeConfigsRequest>(
-                    &Default::default(),
-                    api_version,
-                    correlation_id,
-                ),
                 _ => encoded::<ApiVersionsRequest>(&versions, api_version, correlation_id),
             };
             socket.write_u32(u32::try_from(frame.len()).unwrap()).await?;

@@ -352,7 +352,7 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 1_200,
         ..BASE
     },
-    // It builds earlier releases, which takes too long for the gate.
+    // It builds the last release, which takes too long for the gate.
     Round {
         name: "upgrade",
         bounded: false,

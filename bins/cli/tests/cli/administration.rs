@@ -14,6 +14,22 @@ fn start<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> (TestBro
 }
 
 #[test]
+fn the_list_of_features_shows_a_pending_raise_and_one_command_ends_it() {
+    let (_broker, desk) = start([("version.raise.delay.ms", "-1")]);
+    let listed = || desk.ok("feature list", "");
+    assert!(listed().contains("version.raise.delay.ms holds headwater.version at 1."));
+    desk.ok("config alter --cluster --set version.raise.delay.ms=86400000", "");
+    let pending = listed();
+    assert!(
+        pending.contains("by itself, once all nodes have run this release for 1d."),
+        "{pending}"
+    );
+    let command = pending.split('`').nth(1).unwrap().strip_prefix("headwater ").unwrap();
+    assert!(desk.ok(command, "").ends_with(" changed\n"));
+    assert!(!listed().contains("headwater feature set"));
+}
+
+#[test]
 fn a_feature_is_lowered_only_on_request() {
     let (_broker, desk) = start([]);
     let level = || {

@@ -1,7 +1,7 @@
 //! The DescribeCluster tagged field with which a broker identifies itself to a connecting broker.
 //!
 //! Kafka's DescribeCluster identifies the cluster, but not the responding broker. So a broker marks its request with a
-//! tagged field (KIP-482), and the response has one too. Release 0.1.0 ignores the field.
+//! tagged field (KIP-482), and the response has one too.
 //!
 //! A copy of the cluster has the same ids, so the connecting broker also names its registration. Only its own cluster
 //! knows that.
@@ -76,10 +76,16 @@ impl PeerIdentity {
         response: &mut DescribeClusterResponse,
     ) {
         if request.unknown_tagged_fields.get(IDENTITY_TAG).is_some() {
-            let log_dirs = node.log_dirs().iter().flat_map(|log_dir| log_dir.id().0);
-            let field: Bytes = node.me().0.to_be_bytes().into_iter().chain(log_dirs).collect();
-            response.unknown_tagged_fields.insert(IDENTITY_TAG, field);
+            let folders = node.log_dirs().iter().map(|log_dir| log_dir.id()).collect();
+            Self { broker: node.me(), folders }.write_to(response);
         }
+    }
+
+    /// Adds this identity to a response.
+    pub fn write_to(&self, response: &mut DescribeClusterResponse) {
+        let log_dirs = self.folders.iter().flat_map(|id| id.0);
+        let field: Bytes = self.broker.0.to_be_bytes().into_iter().chain(log_dirs).collect();
+        response.unknown_tagged_fields.insert(IDENTITY_TAG, field);
     }
 
     /// Reads the broker's identity from its response to [`PeerIdentity::request`]. Returns `None` if the response has

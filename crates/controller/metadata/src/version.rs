@@ -1,12 +1,17 @@
 //! The feature `headwater.version`. Its finalised level says which records the metadata log may hold.
+//!
+//! A new cluster starts at the newest level. An upgraded one reaches a level when it first needs it, and the newest one
+//! by itself (`decide/raise.rs`). So a level says what all nodes can do, and never that a feature is in use.
 
 use crate::image::FeatureRange;
 
 /// The feature's name.
 pub const FEATURE: &str = "headwater.version";
 
-/// The feature level of a new cluster. A single-node cluster upgrades only when it needs a higher level, so that
-/// Headwater's first release can still open its log directories.
+/// The setting that delays or holds back the automatic raise to the newest level.
+pub const RAISE_DELAY: &str = "version.raise.delay.ms";
+
+/// The lowest level. A new cluster starts here if one of its first voters is older, or if [`RAISE_DELAY`] holds it back.
 pub const FIRST: i16 = 1;
 
 /// The feature level that introduces quorum member records.
@@ -26,8 +31,8 @@ pub const TIERS: i16 = 4;
 /// remote store. The cluster upgrades to it with the first such record.
 pub const RECOVERY: i16 = 5;
 
-/// The feature level that allows the balancer's moves and pinned partitions. Only a cluster whose balancer is on
-/// upgrades to it.
+/// The feature level that allows the balancer's moves and pinned partitions. The cluster upgrades to it when
+/// its balancer is first on.
 pub const BALANCER: i16 = 6;
 
 /// The feature level that allows the recorded placement of a pinned partition. The cluster upgrades to it when the
@@ -38,10 +43,15 @@ pub const PLACEMENTS: i16 = 7;
 /// them is first stored.
 pub(crate) const RULES: i16 = 7;
 
-/// The feature levels that this release supports.
-pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: PLACEMENTS };
+/// The level from which a record says whether the balancer has been on. Release 0.1.4 concludes that from any level
+/// from [`BALANCER`] on, so a cluster must not stop at those levels without need.
+pub const BALANCER_MARK: i16 = 8;
 
-/// A broker registers this feature if its leaders transfer their leadership on request. It is never finalised.
+/// The feature levels that this release supports.
+pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER_MARK };
+
+/// Each broker registers this feature, because a controller of 0.1.4 asks only such a leader to transfer its
+/// leadership. It is never finalised.
 pub const LEADER_TRANSFER: &str = "headwater.leader.transfer";
 
 /// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.

@@ -87,11 +87,6 @@ impl<T> Core<T> {
         let _ = self.set_member(kind, &member);
     }
 
-    /// Ticks for which this leader has waited for a response from a member.
-    pub(crate) fn silent_ticks(&self, member: u64) -> usize {
-        self.contacts.silent_ticks(member)
-    }
-
     /// Checks that the process which holds a node id is gone.
     fn check_holder_gone(&self, holder: u64, requested: &MemberImage) -> Result<(), Refusal> {
         let node = requested.node;

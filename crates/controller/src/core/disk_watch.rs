@@ -127,7 +127,7 @@ impl DiskHealth {
         [self.phase as u8].into_iter().chain(self.worst_checks.to_be_bytes()).collect()
     }
 
-    /// Decodes the context of a heartbeat response. Release 0.1.0 sends an empty one.
+    /// Decodes the context of a heartbeat response.
     pub(super) fn decode(context: &[u8]) -> Self {
         let Some(&[code, wait @ ..]) = context.first_chunk::<5>() else { return Self::default() };
         let phase = [Phase::Recovers, Phase::Hangs].into_iter().find(|one| *one as u8 == code);

@@ -19,6 +19,7 @@ mod hanging;
 mod interface;
 mod message;
 mod parts;
+mod raise;
 mod restored;
 mod snapshot_offers;
 mod status;
@@ -57,13 +58,14 @@ pub(crate) use self::voters::raft_id_of_directory;
 use self::writes::{Step, Writes};
 use crate::generated::controller as wire;
 use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
-use headwater_metadata::decide::{DecideContext, decide};
+use headwater_metadata::decide::{DecideContext, Decision, RaiseStatus, RaiseWait, decide};
 use headwater_metadata::image::{Image, ImageBuilder};
 use headwater_types::{ErrorCode, buggify};
 use raft::eraftpb::{ConfState, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The maximum total size of the entries in one message to a peer.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
@@ -117,6 +119,8 @@ pub struct Core<T> {
 struct ProposedState {
     image: Image,
     index: u64,
+    raise_wait: RaiseWait,
+    raise_status: Option<RaiseStatus>,
 }
 
 /// Tracks the last two snapshots and the log's growth since the latest, to decide when to write the next one.
@@ -250,6 +254,7 @@ impl<T> Core<T> {
         self.tick_failover();
         self.contacts.tick();
         self.resign_if_disk_hangs();
+        self.advance_raise(TICK);
         self.reconcile_members();
         let members = self.node.raft.prs();
         self.snapshot_offers.retain(|id| {
@@ -413,6 +418,12 @@ impl<T> Core<T> {
             Ok(decision) => decision,
             Err(error) => return Ok((proposed.index, Err(error))),
         };
+        self.propose(decision)
+    }
+
+    /// Proposes a decision's records to Raft. Returns the log index that must be committed before responding.
+    fn propose(&mut self, decision: Decision) -> Result<(u64, CommandOutcome), CommandError> {
+        let proposed = self.proposed.as_mut().ok_or_else(not_controller)?;
         if decision.records.is_empty() {
             return Ok((proposed.index, Ok(decision.reply)));
         }
@@ -673,7 +684,10 @@ impl<T> Core<T> {
             self.proposed = Some(ProposedState {
                 image: Image::clone(&self.committed),
                 index: log.last_index(),
+                raise_wait: RaiseWait::default(),
+                raise_status: None,
             });
+            self.advance_raise(Duration::ZERO);
             if self.committed.cluster_id().is_none() {
                 let command = Command::InitializeCluster(self.options.initialize.clone());
                 self.decide_internal(&command);

@@ -706,3 +706,39 @@ fn a_command_without_a_ticket_is_committed() {
     node.answer(create("orders")).unwrap();
     assert!(node.core.committed().broker(BrokerId(1)).is_some());
 }
+
+#[test]
+fn the_raise_outlasts_a_restart_and_waits_again_after_an_older_release() {
+    use headwater_metadata::config::TableRules;
+    use headwater_metadata::version::SUPPORTED;
+    let register = |max_level| {
+        let Command::RegisterBroker(plain) = register(1) else { panic!() };
+        let levels = headwater_metadata::image::FeatureRange { max_level, ..SUPPORTED };
+        let features = vec![(VERSION_FEATURE.into(), levels)];
+        Command::RegisterBroker(RegisterBroker { features, ..plain })
+    };
+    let level_after = |node: &mut Node, hours: u64| {
+        node.core.advance_raise(Duration::from_secs(hours * 3_600));
+        node.work();
+        node.core.committed().feature_level(VERSION_FEATURE)
+    };
+    let policy = Policy {
+        configs: Arc::new(TableRules::default()),
+        features: vec![(VERSION_FEATURE.into(), SUPPORTED)],
+        raises_version: true,
+        ..Policy::free()
+    };
+    let mut node = Node::new(CoreOptions { policy, ..options(1, &[1]) });
+    node.work();
+    node.answer(register(SUPPORTED.max_level)).unwrap();
+    assert_eq!(level_after(&mut node, 23), 1);
+    // No time passes under either registration, so only the election can restart the wait.
+    node.answer(register(SUPPORTED.max_level - 1)).unwrap();
+    node = node.restart();
+    node.work();
+    node.answer(register(SUPPORTED.max_level)).unwrap();
+    assert_eq!(level_after(&mut node, 23), 1);
+    node = node.restart();
+    node.work();
+    assert_eq!(level_after(&mut node, 1), SUPPORTED.max_level);
+}

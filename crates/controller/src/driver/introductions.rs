@@ -64,16 +64,7 @@ impl<T> Driver<T> {
 
     /// Responds to a node that introduces itself. A leader also proposes the next step towards the node's membership,
     /// which [`Driver::work`] carries out. A driver from [`Driver::open`] returns `None`.
-    pub fn handle_introduction(&mut self, request: &Report) -> Option<Report> {
-        self.handle_introduction_from(None, request)
-    }
-
-    /// Like [`Driver::handle_introduction`], with the incarnation of the process that has sent the request.
-    pub fn handle_introduction_from(
-        &mut self,
-        sender: Option<Incarnation>,
-        request: &Report,
-    ) -> Option<Report> {
+    pub fn handle_introduction(&mut self, sender: Incarnation, request: &Report) -> Option<Report> {
         let mut response = self.report()?;
         let own = response.quorum()?;
         let belongs = match request.quorum() {
@@ -93,10 +84,10 @@ impl<T> Driver<T> {
         let mut checked = Ok(());
         if request.quorum().is_some() {
             self.check_reported_leader(request);
-            checked = self.check_move(sender, request, raft_id);
+            checked = self.check_move(request);
             if checked.is_ok() {
                 self.introductions.addresses.update_from_request(request);
-                self.follow_move(sender, request, raft_id);
+                self.follow_move(request, raft_id);
             }
             if !is_verified || checked.is_err() {
                 self.request_check(request.node);
@@ -135,19 +126,9 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Handles a controller's response to [`Driver::introduction`]. If the response shows that this node must not run
-    /// in the quorum, the next [`Driver::work`] fails.
-    pub fn take_report(&mut self, response: Report) {
-        self.take_report_from("", None, response);
-    }
-
-    /// Like [`Driver::take_report`], with the address that was asked and the incarnation of the process that has answered.
-    pub fn take_report_from(
-        &mut self,
-        address: &str,
-        responder: Option<Incarnation>,
-        response: Report,
-    ) {
+    /// Handles the response to [`Driver::introduction`] of the process `responder` at `address`. If the response shows
+    /// that this node must not run in the quorum, the next [`Driver::work`] fails.
+    pub fn take_report(&mut self, address: &str, responder: Incarnation, response: Report) {
         let own = self.introductions.own.as_ref().and_then(Report::quorum).cloned();
         let (Some(own), Some(theirs)) = (own, response.quorum()) else { return };
         if !self.is_same_quorum(&own, &response, ReportKind::Response) {

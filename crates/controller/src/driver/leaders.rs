@@ -36,7 +36,8 @@ pub(super) struct Leaders {
 pub(super) struct Leader {
     term: u64,
     raft_id: u64,
-    process: Option<Incarnation>,
+    /// The default if the process is this one, or was reached through a connection that this node has opened.
+    process: Incarnation,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +53,7 @@ pub(super) struct LeaderNews {
 }
 
 impl LeaderNews {
-    pub(super) fn of(sender: Option<Incarnation>, message: &RaftMessage) -> Self {
+    pub(super) fn of(sender: Incarnation, message: &RaftMessage) -> Self {
         let leader = Leader { term: message.term, raft_id: message.from, process: sender };
         let conflict = Conflict { term: message.reject_hint, ticks_left: RELAYED_TICKS };
         let has_conflict = conflict.term > 0
@@ -115,7 +116,7 @@ impl<T> Driver<T> {
     /// Rejects a leader's message if another process leads the same term.
     pub(super) fn check_single_leader(
         &mut self,
-        sender: Option<Incarnation>,
+        sender: Incarnation,
         message: &RaftMessage,
     ) -> Result<(), MessageError> {
         let Some(kind) = leader_kind(message).filter(|_| self.is_addressee(message)) else {
@@ -124,7 +125,7 @@ impl<T> Driver<T> {
         let claimed = Leader { term: message.term, raft_id: message.from, process: sender };
         let known = match self.core.leadership() {
             (term, Some(raft_id)) if raft_id == self.raft_id => {
-                Some(Leader { term, raft_id, process: None })
+                Some(Leader { term, raft_id, process: Incarnation::default() })
             }
             _ => self.leaders.followed,
         };

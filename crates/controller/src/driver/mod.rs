@@ -52,13 +52,14 @@ use headwater_log::Disk;
 use headwater_metadata::command::{
     BrokerStateChange, ChangeBrokerState, Command, CommandError, InitializeCluster,
 };
-use headwater_metadata::decide::Policy;
+use headwater_metadata::decide::{Policy, RaiseStatus};
 use headwater_metadata::image::{BrokerImage, Image, Vote};
 use headwater_types::BrokerId;
 use raft::eraftpb::MessageType;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A sole voter writes a snapshot on the controller's own thread if the cluster has at most this many partitions. Such
 /// a snapshot takes a few milliseconds.
@@ -395,6 +396,16 @@ impl<T> Driver<T> {
         }
     }
 
+    /// Counts time towards the automatic raise of `headwater.version`, for a driver that gets no ticks.
+    pub fn advance_raise(&mut self, elapsed: Duration) {
+        self.core.advance_raise(elapsed);
+    }
+
+    /// The state of the automatic raise, if this node is the active controller.
+    pub fn raise_status(&self) -> Option<RaiseStatus> {
+        self.core.raise_status()
+    }
+
     /// Changes a broker's state, unless another incarnation of the broker is about to be registered. Returns whether it
     /// proposed a new entry.
     fn change_state(&mut self, known: &BrokerImage, change: BrokerStateChange) -> bool {
@@ -451,12 +462,12 @@ impl<T> Driver<T> {
         message: RaftMessage,
         env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), MessageError> {
-        self.receive_verified(None, message, env)
+        self.receive_verified(Incarnation::default(), message, env)
     }
 
     fn receive_verified(
         &mut self,
-        sender: Option<Incarnation>,
+        sender: Incarnation,
         message: RaftMessage,
         env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), MessageError> {

@@ -3,16 +3,12 @@
 //! A copy has the same cluster id, node id and directory ids. So each process draws an [`Incarnation`], and sends it with
 //! every call. A node accepts a member's calls only from the process that has answered an introduction at that member's
 //! known address. A member without a listener is the process that receives its messages.
-//!
-//! Releases up to 0.1.3 send no incarnation. Such a sender is accepted only if the process at the address sends none
-//! either.
 
 use super::addresses::{Addresses, PeerSettings};
 use super::{Driver, DriverEnvironment};
 use crate::core::{MEMBERS_MAX, MessageError, Refusal, node_of};
 use crate::first_start::Report;
 use crate::generated::controller::RaftMessage;
-use headwater_metadata::command::Command;
 use headwater_types::BrokerId;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,10 +21,6 @@ const HELD_BYTES_MAX: usize = 64 * 1024;
 
 /// A message is refused if its sender is not verified within this many ticks.
 const HELD_TICKS_MAX: u64 = 20;
-
-/// A process without an incarnation takes a member's place only after this many ticks. Its release follows stored
-/// addresses, so it may be a copy that found the member restarting.
-const OLD_RELEASE_WAIT_TICKS: u16 = 150;
 
 /// Without a leader, a member counts as moved once its known address has been silent for this many ticks.
 const MOVE_WAIT_TICKS: u64 = 30;
@@ -53,9 +45,9 @@ impl Incarnation {
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     /// The process that last answered at each controller's address.
-    controllers: BTreeMap<BrokerId, Option<Incarnation>>,
-    /// The members without a listener, by Raft id.
-    followers: BTreeMap<u64, Follower>,
+    controllers: BTreeMap<BrokerId, Incarnation>,
+    /// The processes of the members without a listener, by Raft id.
+    followers: BTreeMap<u64, Incarnation>,
     held: VecDeque<HeldMessage>,
     /// The senders of held messages that have expired.
     refused: Vec<BrokerId>,
@@ -69,15 +61,8 @@ pub(super) struct Peers {
 }
 
 #[derive(Debug)]
-struct Follower {
-    process: Option<Incarnation>,
-    /// The tick at which a process without an incarnation first asked for this member's messages.
-    contested_at: Option<u64>,
-}
-
-#[derive(Debug)]
 struct HeldMessage {
-    sender: Option<Incarnation>,
+    sender: Incarnation,
     message: RaftMessage,
     received_at: u64,
 }
@@ -101,16 +86,16 @@ impl Peers {
     }
 
     /// Records the process that has answered at a controller's known address.
-    pub(super) fn record_controller(&mut self, node: BrokerId, process: Option<Incarnation>) {
+    pub(super) fn record_controller(&mut self, node: BrokerId, process: Incarnation) {
         self.moving.remove(&node);
         if self.controllers.len() < MEMBERS_MAX || self.controllers.contains_key(&node) {
             self.controllers.insert(node, process);
         }
     }
 
-    fn knows(&self, raft_id: u64, sender: Option<Incarnation>) -> bool {
+    fn knows(&self, raft_id: u64, sender: Incarnation) -> bool {
         self.controllers.get(&node_of(raft_id)) == Some(&sender)
-            || self.followers.get(&raft_id).is_some_and(|one| one.process == sender)
+            || self.followers.get(&raft_id) == Some(&sender)
     }
 }
 
@@ -132,7 +117,7 @@ impl<T> Driver<T> {
     }
 
     /// Whether `sender` is the member with this Raft id.
-    pub(super) fn is_verified(&self, raft_id: u64, sender: Option<Incarnation>) -> bool {
+    pub(super) fn is_verified(&self, raft_id: u64, sender: Incarnation) -> bool {
         !self.introductions.addresses.has_settings() || self.peers.knows(raft_id, sender)
     }
 
@@ -164,7 +149,7 @@ impl<T> Driver<T> {
     /// The message is rejected.
     pub fn receive_from(
         &mut self,
-        sender: Option<Incarnation>,
+        sender: Incarnation,
         message: RaftMessage,
         env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), MessageError> {
@@ -208,57 +193,37 @@ impl<T> Driver<T> {
 
     /// Decides whether `sender` may receive the messages of a member without a listener. Call this only if no other
     /// process receives them.
-    pub fn accept_follower(&mut self, raft_id: u64, sender: Option<Incarnation>) -> bool {
+    pub fn accept_follower(&mut self, raft_id: u64, sender: Incarnation) -> bool {
         // A voter's messages go only to its own address.
         if self.core.is_voter(raft_id) {
             return false;
         }
-        let Peers { followers, ticks, .. } = &mut self.peers;
-        if let Some(known) = followers.get_mut(&raft_id)
-            && known.process.is_some()
-            && sender.is_none()
-            && *ticks - *known.contested_at.get_or_insert(*ticks)
-                < u64::from(OLD_RELEASE_WAIT_TICKS)
-        {
-            return false;
-        }
+        let followers = &mut self.peers.followers;
         if followers.len() >= MEMBERS_MAX {
             followers.retain(|id, _| self.core.is_member(*id));
         }
-        followers.insert(raft_id, Follower { process: sender, contested_at: None });
+        followers.insert(raft_id, sender);
         true
     }
 
-    /// Whether a heartbeat or a snapshot request comes from a member or a tool.
-    pub fn accepts_calls_from(&self, sender: Option<Incarnation>) -> bool {
+    /// Whether a heartbeat, a forwarded command or a snapshot request comes from a member or a tool.
+    pub fn accepts_calls_from(&self, sender: Incarnation) -> bool {
         let Peers { controllers, followers, .. } = &self.peers;
-        let is_controller = |(node, process): (&BrokerId, &Option<Incarnation>)| {
+        let is_controller = |(node, process): (&BrokerId, &Incarnation)| {
             *process == sender && self.core.member_of(*node).is_some()
         };
         !self.introductions.addresses.has_settings()
-            || sender == Some(Incarnation::default())
+            || sender == Incarnation::default()
             || controllers.iter().any(is_controller)
-            || followers.iter().any(|(id, one)| one.process == sender && self.core.is_member(*id))
-    }
-
-    /// Whether a forwarded command comes from a member or a tool.
-    pub fn accepts_command_from(&self, sender: Option<Incarnation>, command: &Command) -> bool {
-        // The offline tools of earlier releases send these commands.
-        let is_of_tool = matches!(command, Command::AdoptTopic(_) | Command::DescribeQuorum);
-        (is_of_tool && sender.is_none()) || self.accepts_calls_from(sender)
+            || followers.iter().any(|(id, process)| *process == sender && self.core.is_member(*id))
     }
 
     /// Follows a member to its new address while there is no leader, because the election may need that member. It also
     /// follows a member back to its recorded address. The request must have passed [`Driver::check_move`].
-    pub(super) fn follow_move(
-        &mut self,
-        sender: Option<Incarnation>,
-        request: &Report,
-        raft_id: u64,
-    ) {
+    pub(super) fn follow_move(&mut self, request: &Report, raft_id: u64) {
         let addresses = &mut self.introductions.addresses;
         let is_new = addresses.route(request.node) != request.address().as_deref();
-        let is_peer = sender.is_some() && raft_id != self.raft_id && self.core.is_member(raft_id);
+        let is_peer = raft_id != self.raft_id && self.core.is_member(raft_id);
         let may_follow = self.core.leadership().1.is_none() || addresses.is_recorded(request);
         if !is_new || !is_peer || !may_follow {
             return;
@@ -272,19 +237,11 @@ impl<T> Driver<T> {
 
     /// Refuses an introduction that may come from a copy. A member that has really moved hears no leader, because no
     /// leader has its new address.
-    pub(super) fn check_move(
-        &self,
-        sender: Option<Incarnation>,
-        request: &Report,
-        raft_id: u64,
-    ) -> Result<(), Refusal> {
+    pub(super) fn check_move(&self, request: &Report) -> Result<(), Refusal> {
         let addresses = &self.introductions.addresses;
         let has_moved = addresses.route(request.node).is_some()
             && request.address().is_some_and(|new| !addresses.is_confirmed(request.node, &new));
-        let must_wait = sender.is_none()
-            && self.core.is_member(raft_id)
-            && self.core.silent_ticks(raft_id) < usize::from(OLD_RELEASE_WAIT_TICKS);
-        let may_move = !must_wait && request.view.leader.is_none();
+        let may_move = request.view.leader.is_none();
         if addresses.is_contradicted_by(request) || (has_moved && !may_move) {
             let node = request.node;
             return Err(Refusal::Wait(format!("node {node} may run on a copy of its directory")));

@@ -30,7 +30,9 @@ pub use report::{Profile, Report, View};
 
 use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_directory};
 use crate::driver::Membership;
+use headwater_metadata::command::InitializeCluster;
 use headwater_metadata::image::Endpoint;
+use headwater_metadata::version;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -165,6 +167,18 @@ impl FirstStart {
     /// This node's membership in `set`, the voter set from [`Next::Vote`].
     pub fn membership(&self, set: &VoterSet) -> Membership {
         Membership { report: Some(self.report()), ..set.membership(self.node, self.record.folder) }
+    }
+
+    /// Lowers a new cluster's `headwater.version` to the first level if another voter runs an older release. The cluster
+    /// then rises like an upgraded one.
+    pub fn fit_level(&self, initialize: &mut InitializeCluster) {
+        for (name, level) in &mut initialize.features {
+            if name == version::FEATURE
+                && self.reports.values().any(|other| other.profile.version_max < *level)
+            {
+                *level = version::FIRST;
+            }
+        }
     }
 
     /// Returns the controller addresses that other nodes have reported. The caller must query these too, because one of

@@ -359,3 +359,22 @@ fn an_empty_metadata_directory_proposes_the_corrected_cluster_id() {
     assert_eq!(start.failure(), None);
     assert_eq!(start.proposal().cluster_id, "corrected");
 }
+
+#[test]
+fn a_new_cluster_starts_at_the_first_level_if_a_voter_is_older() {
+    let newest = version::SUPPORTED.max_level;
+    for (version_max, expected) in
+        [(newest + 1, newest), (newest, newest), (newest - 1, version::FIRST)]
+    {
+        let mut nodes = Nodes::new(3, 1).nodes;
+        let (same, mut other) = (nodes[1].report(), nodes[2].report());
+        other.profile.version_max = version_max;
+        nodes[0].take(same);
+        nodes[0].take(other);
+        let features = |level| vec![(version::FEATURE.to_owned(), level), ("other".to_owned(), 30)];
+        let mut initialize =
+            InitializeCluster { cluster_id: "c".into(), features: features(newest) };
+        nodes[0].fit_level(&mut initialize);
+        assert_eq!(initialize.features, features(expected));
+    }
+}

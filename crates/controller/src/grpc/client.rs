@@ -127,7 +127,7 @@ impl Peer {
     ///
     /// # Errors
     ///
-    /// The peer cannot be reached.
+    /// The peer cannot be reached. The code is `FailedPrecondition` if its release is too old.
     pub async fn introduce(&self, report: VoterReport) -> Result<VoterReport, Status> {
         Ok(self.exchange_reports(report).await?.1)
     }
@@ -136,9 +136,12 @@ impl Peer {
     pub(crate) async fn exchange_reports(
         &self,
         report: VoterReport,
-    ) -> Result<(Option<Incarnation>, VoterReport), Status> {
+    ) -> Result<(Incarnation, VoterReport), Status> {
         let response = self.quorum.clone().introduce(self.request(report)).await?;
-        Ok((incarnation::read(response.metadata()), response.into_inner()))
+        match incarnation::read(response.metadata()) {
+            Some(responder) => Ok((responder, response.into_inner())),
+            None => Err(Status::failed_precondition(incarnation::TOO_OLD)),
+        }
     }
 
     /// Registers a broker.

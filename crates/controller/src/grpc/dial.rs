@@ -7,9 +7,10 @@
 use super::caller::{Credentials, authenticate};
 use super::client::{Peer, endpoint, url};
 use super::connection::Connection;
+use super::incarnation::TOO_OLD;
 use crate::first_start::{Report, VoterSet};
 use headwater_client::Security;
-use headwater_client::names::{Fallback, look_up};
+use headwater_client::internal::names::{Fallback, look_up};
 use headwater_types::BrokerId;
 use hyper_util::rt::TokioIo;
 use std::cmp::Reverse;
@@ -88,6 +89,8 @@ pub(crate) enum DialError {
     NoQuorum,
     #[error("TLS, the login or the authorization has failed ({0})")]
     Rejected(String),
+    #[error("{TOO_OLD}")]
+    TooOld,
 }
 
 /// One connection to a controller, opened whenever a caller needs it. Clones share it.
@@ -145,7 +148,7 @@ impl LazyConnection {
     }
 
     async fn open(self) {
-        if matches!(self.last_error(), Some(DialError::Rejected(_))) {
+        if matches!(self.last_error(), Some(DialError::Rejected(_) | DialError::TooOld)) {
             tokio::time::sleep(REJECTED_BACKOFF).await;
         }
         let outcome = self.target.dial().await;
@@ -265,7 +268,11 @@ impl Target {
         let endpoint = endpoint(url(&self.address)).map_err(|_| DialError::NoController)?;
         let channel = endpoint.connect_with_connector_lazy(OneShotConnector(Some(connection)));
         let peer = Peer::over(channel.clone(), channel, self.credentials.incarnation);
-        match peer.introduce(Report::anonymous().to_wire()).await.ok().and_then(Report::from_wire) {
+        let response = peer.introduce(Report::anonymous().to_wire()).await;
+        if response.as_ref().is_err_and(|status| status.code() == tonic::Code::FailedPrecondition) {
+            return Err(DialError::TooOld);
+        }
+        match response.ok().and_then(Report::from_wire) {
             Some(report) => Ok((OpenConnection { peer, socket, session }, report)),
             None => Err(refusal
                 .get()
@@ -289,6 +296,9 @@ impl Target {
                 address, %problem,
                 "this node and a controller do not accept each other; compare the settings of their controller listeners"
             ),
+            DialError::TooOld => {
+                tracing::error!(address, %problem, "this node refuses a controller")
+            }
             DialError::Lookup(_) | DialError::NoController if !self.quorum_name.is_empty() => {
                 tracing::info!(address, %problem, "a controller cannot be reached");
             }
@@ -344,7 +354,7 @@ impl tonic::codegen::Service<Uri> for OneShotConnector {
 mod tests {
     use super::*;
     use crate::grpc::CommandRequest;
-    use crate::grpc::mock::{MockController, quorum_name, report};
+    use crate::grpc::mock::{MockController, OldController, quorum_name, report};
 
     fn target(at: SocketAddr) -> Target {
         Target {
@@ -386,6 +396,17 @@ mod tests {
         assert!(controller.commands.lock().unwrap().is_empty());
         *controller.report.lock().unwrap() = report(1, Some("ours"));
         connection.peer().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_controller_of_a_release_before_0_1_4_is_refused_with_the_upgrade_step() {
+        let at = OldController(report(1, Some("ours"))).start();
+        for purpose in [Purpose::Members, Purpose::Introductions] {
+            let error =
+                LazyConnection::new(Target { purpose, ..target(at) }).peer().await.unwrap_err();
+            assert_eq!(error, DialError::TooOld);
+            assert!(error.to_string().contains("to 0.1.4 first, or stop all nodes"), "{error}");
+        }
     }
 
     #[tokio::test]

@@ -1,16 +1,19 @@
 //! A mock controller for testing gRPC connections.
 
 use super::*;
+use crate::driver::Incarnation;
 use crate::first_start::{MetadataDirRecord, Profile, Report, Stage, Voter, VoterSet};
+use crate::generated::controller::RaftAck;
+use crate::generated::controller::quorum_server::{Quorum, QuorumServer};
 use headwater_metadata::command::{CommandReply, encode_outcome};
 use headwater_types::{BrokerId, Uuid};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tonic::Status;
 use tonic::codegen::tokio_stream::StreamExt;
 use tonic::transport::server::TcpIncoming;
+use tonic::{Request, Response, Status, Streaming};
 
 fn voters(cluster: &str) -> VoterSet {
     let voters = vec![Voter { node: BrokerId(1), folder: Uuid([1; 16]) }];
@@ -68,13 +71,54 @@ impl MockController {
     }
 }
 
+/// A controller of a release before 0.1.4. It answers an introduction without an incarnation.
+pub struct OldController(pub Report);
+
+impl OldController {
+    pub fn start(self) -> SocketAddr {
+        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = incoming.local_addr().unwrap();
+        let router = tonic::transport::Server::builder().add_service(QuorumServer::new(self));
+        tokio::spawn(router.serve_with_incoming(incoming));
+        address
+    }
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Quorum for OldController {
+    type SnapshotStream = server::ResponseStream<SnapshotChunk>;
+    type FollowStream = server::ResponseStream<RaftMessage>;
+
+    async fn introduce(&self, _: Request<VoterReport>) -> Answer<VoterReport> {
+        Ok(Response::new(self.0.to_wire()))
+    }
+
+    async fn messages(&self, _: Request<Streaming<RaftMessage>>) -> Answer<RaftAck> {
+        Err(Status::unimplemented("messages"))
+    }
+
+    async fn snapshot(&self, _: Request<SnapshotRequest>) -> Answer<Self::SnapshotStream> {
+        Err(Status::unimplemented("snapshot"))
+    }
+
+    async fn follow(&self, _: Request<FollowRequest>) -> Answer<Self::FollowStream> {
+        Err(Status::unimplemented("follow"))
+    }
+}
+
 impl Service for MockController {
-    fn introduce(&self, asking: VoterReport, reply: Reply<VoterReport>) {
+    fn incarnation(&self) -> Incarnation {
+        Incarnation::new(1)
+    }
+
+    fn introduce(&self, _: Incarnation, asking: VoterReport, reply: Reply<VoterReport>) {
         assert!(Report::from_wire(asking).is_some());
         let _ = reply.send(Ok(self.report.lock().unwrap().to_wire()));
     }
 
-    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
+    fn submit(&self, _: Incarnation, request: CommandRequest, reply: Reply<CommandResponse>) {
         let mut commands = self.commands.lock().unwrap();
         commands.push(request.command.into());
         if commands.len() == 1 {
@@ -84,15 +128,21 @@ impl Service for MockController {
         let _ = reply.send(Ok(CommandResponse { reply: done, ..Default::default() }));
     }
 
-    fn raft_message(&self, _: RaftMessage) -> bool {
+    fn raft_message(&self, _: Incarnation, _: RaftMessage) -> bool {
         true
     }
 
-    fn snapshot(&self, _: SnapshotRequest, _: mpsc::Sender<Result<SnapshotChunk, Status>>) {}
+    fn snapshot(
+        &self,
+        _: Incarnation,
+        _: SnapshotRequest,
+        _: mpsc::Sender<Result<SnapshotChunk, Status>>,
+    ) {
+    }
 
     fn register(&self, _: CommandRequest, _: Reply<CommandResponse>) {}
 
-    fn heartbeat(&self, _: HeartbeatRequest, _: Reply<HeartbeatResponse>) {}
+    fn heartbeat(&self, _: Incarnation, _: HeartbeatRequest, _: Reply<HeartbeatResponse>) {}
 
     fn metadata(&self, _: MetadataRequest, _: mpsc::Sender<Result<MetadataChunk, Status>>) {}
 }

@@ -30,21 +30,31 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 pub type Reply<T> = oneshot::Sender<Result<T, Status>>;
 
 /// The calls that a controller serves to its peers. Each method passes its argument to the controller's thread and
-/// returns at once.
+/// returns at once. `caller` is the calling process.
 pub trait Service: Send + Sync + 'static {
     /// Handles a Raft message. Returns `false` if the queue is full. The stream then ends, and the peer's Raft resends.
-    fn raft_message(&self, message: RaftMessage) -> bool;
+    fn raft_message(&self, caller: Incarnation, message: RaftMessage) -> bool;
 
     /// Handles a peer's request for a snapshot, by sending the snapshot's chunks to `out`.
-    fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>);
+    fn snapshot(
+        &self,
+        caller: Incarnation,
+        request: SnapshotRequest,
+        out: mpsc::Sender<Result<SnapshotChunk, Status>>,
+    );
 
     /// Handles a configured voter's introductory report. The reply describes this node's metadata directory.
-    fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
+    fn introduce(&self, _caller: Incarnation, report: VoterReport, reply: Reply<VoterReport>) {
         drop((report, reply));
     }
 
     /// An observer that has no listener requests its Raft messages as a response stream. Send them into `out`.
-    fn follow(&self, request: FollowRequest, out: mpsc::Sender<Result<RaftMessage, Status>>) {
+    fn follow(
+        &self,
+        _caller: Incarnation,
+        request: FollowRequest,
+        out: mpsc::Sender<Result<RaftMessage, Status>>,
+    ) {
         drop((request, out));
     }
 
@@ -55,24 +65,25 @@ pub trait Service: Send + Sync + 'static {
     fn register(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
     /// A broker sends a heartbeat.
-    fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>);
+    fn heartbeat(
+        &self,
+        caller: Incarnation,
+        request: HeartbeatRequest,
+        reply: Reply<HeartbeatResponse>,
+    );
 
     /// Handles a command that a broker has forwarded.
-    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>);
+    fn submit(&self, caller: Incarnation, request: CommandRequest, reply: Reply<CommandResponse>);
 
     /// Handles a broker's subscription to the metadata log. Entries are streamed to `out` until the broker stops
     /// listening.
     fn metadata(&self, request: MetadataRequest, out: mpsc::Sender<Result<MetadataChunk, Status>>);
 
     /// This process's incarnation, which the response to an introduction carries.
-    fn incarnation(&self) -> Option<Incarnation> {
-        None
-    }
+    fn incarnation(&self) -> Incarnation;
 
-    /// The service for the calls of one process. `None` if this service does not tell its callers apart.
-    fn for_caller(&self, _caller: Incarnation) -> Option<Arc<dyn Service>> {
-        None
-    }
+    /// Called when a call is refused, because the caller's release is too old.
+    fn too_old(&self, _status: &Status) {}
 }
 
 /// Returns a router that serves the `Quorum` and `Cluster` gRPC services.
@@ -90,10 +101,13 @@ pub fn router<S: Service>(service: Arc<S>) -> tonic::transport::server::Router {
 struct Shared<S>(Arc<S>);
 
 impl<S: Service> Shared<S> {
-    fn service<T>(&self, request: &Request<T>) -> Arc<dyn Service> {
-        let caller = incarnation::read(request.metadata());
-        let own = caller.and_then(|caller| self.0.for_caller(caller));
-        own.unwrap_or_else(|| Arc::<S>::clone(&self.0))
+    /// Identifies the calling process, or refuses the call.
+    fn caller<T>(&self, request: &Request<T>) -> Result<Incarnation, Status> {
+        incarnation::read(request.metadata()).ok_or_else(|| {
+            let status = Status::failed_precondition(incarnation::TOO_OLD);
+            self.0.too_old(&status);
+            status
+        })
     }
 }
 
@@ -132,7 +146,7 @@ impl<S: Service> Quorum for Shared<S> {
         request: Request<FollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (sender, receiver) = mpsc::channel(STREAM_QUEUE_MAX);
-        self.service(&request).follow(request.into_inner(), sender);
+        self.0.follow(self.caller(&request)?, request.into_inner(), sender);
         Ok(Response::new(ResponseStream(receiver)))
     }
 
@@ -140,7 +154,7 @@ impl<S: Service> Quorum for Shared<S> {
         &self,
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<RaftAck>, Status> {
-        let service = self.service(&request);
+        let caller = self.caller(&request)?;
         let mut messages = request.into_inner();
         // Report an error as malformed input only if its `source()` is `None`. An error with an underlying cause comes
         // from a broken connection.
@@ -150,7 +164,7 @@ impl<S: Service> Quorum for Shared<S> {
             }
         };
         while let Some(message) = messages.message().await.inspect_err(note)? {
-            if !service.raft_message(message) {
+            if !self.0.raft_message(caller, message) {
                 return Err(Status::resource_exhausted("too many messages wait"));
             }
         }
@@ -162,7 +176,7 @@ impl<S: Service> Quorum for Shared<S> {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (sender, receiver) = mpsc::channel(2);
-        self.service(&request).snapshot(request.into_inner(), sender);
+        self.0.snapshot(self.caller(&request)?, request.into_inner(), sender);
         Ok(Response::new(ResponseStream(receiver)))
     }
 
@@ -171,11 +185,9 @@ impl<S: Service> Quorum for Shared<S> {
         request: Request<VoterReport>,
     ) -> Result<Response<VoterReport>, Status> {
         let (reply, answer) = oneshot::channel();
-        self.service(&request).introduce(request.into_inner(), reply);
+        self.0.introduce(self.caller(&request)?, request.into_inner(), reply);
         let mut response = await_response(answer).await?;
-        if let Some(own) = self.0.incarnation() {
-            incarnation::write(response.metadata_mut(), own);
-        }
+        incarnation::write(response.metadata_mut(), self.0.incarnation());
         Ok(response)
     }
 }
@@ -189,6 +201,7 @@ impl<S: Service> Cluster for Shared<S> {
         request: Request<CommandRequest>,
     ) -> Result<Response<CommandResponse>, Status> {
         let (reply, answer) = oneshot::channel();
+        self.caller(&request)?;
         self.0.register(request.into_inner(), reply);
         await_response(answer).await
     }
@@ -198,7 +211,7 @@ impl<S: Service> Cluster for Shared<S> {
         request: Request<HeartbeatRequest>,
     ) -> Result<Response<HeartbeatResponse>, Status> {
         let (reply, answer) = oneshot::channel();
-        self.service(&request).heartbeat(request.into_inner(), reply);
+        self.0.heartbeat(self.caller(&request)?, request.into_inner(), reply);
         await_response(answer).await
     }
 
@@ -207,7 +220,7 @@ impl<S: Service> Cluster for Shared<S> {
         request: Request<CommandRequest>,
     ) -> Result<Response<CommandResponse>, Status> {
         let (reply, answer) = oneshot::channel();
-        self.service(&request).submit(request.into_inner(), reply);
+        self.0.submit(self.caller(&request)?, request.into_inner(), reply);
         await_response(answer).await
     }
 
@@ -216,6 +229,7 @@ impl<S: Service> Cluster for Shared<S> {
         request: Request<MetadataRequest>,
     ) -> Result<Response<Self::MetadataStream>, Status> {
         let (sender, receiver) = mpsc::channel(STREAM_QUEUE_MAX);
+        self.caller(&request)?;
         self.0.metadata(request.into_inner(), sender);
         Ok(Response::new(ResponseStream(receiver)))
     }

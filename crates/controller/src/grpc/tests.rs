@@ -1,6 +1,7 @@
 //! Tests the client and the server over a real socket.
 
 use super::*;
+use crate::driver::Incarnation;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -18,13 +19,22 @@ struct Fake {
 }
 
 impl Service for Fake {
-    fn raft_message(&self, message: RaftMessage) -> bool {
+    fn incarnation(&self) -> Incarnation {
+        Incarnation::new(1)
+    }
+
+    fn raft_message(&self, _: Incarnation, message: RaftMessage) -> bool {
         let mut messages = self.messages.lock().unwrap();
         messages.push(message.index);
         messages.len() < 3
     }
 
-    fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>) {
+    fn snapshot(
+        &self,
+        _: Incarnation,
+        request: SnapshotRequest,
+        out: mpsc::Sender<Result<SnapshotChunk, Status>>,
+    ) {
         let chunk = SnapshotChunk { position: request.position, ..SnapshotChunk::default() };
         let _ = out.try_send(Ok(chunk));
     }
@@ -38,13 +48,18 @@ impl Service for Fake {
         let _ = reply.send(Ok(response));
     }
 
-    fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>) {
+    fn heartbeat(
+        &self,
+        _: Incarnation,
+        request: HeartbeatRequest,
+        reply: Reply<HeartbeatResponse>,
+    ) {
         if request.broker_id > 0 {
             let _ = reply.send(Ok(HeartbeatResponse::default()));
         }
     }
 
-    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
+    fn submit(&self, _: Incarnation, request: CommandRequest, reply: Reply<CommandResponse>) {
         if request.command.is_empty() {
             return self.held.lock().unwrap().push(reply);
         }
@@ -150,7 +165,9 @@ async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_
         client.ready().await.unwrap();
         let codec = tonic_prost::ProstCodec::<bytes::Bytes, ()>::default();
         let path = PathAndQuery::from_static(path);
-        let answer = client.unary(tonic::Request::new(cluster_id), path, codec).await;
+        let mut request = tonic::Request::new(cluster_id);
+        incarnation::write(request.metadata_mut(), Incarnation::new(2));
+        let answer = client.unary(request, path, codec).await;
         answer.map(drop).map_err(|status| status.code())
     };
     // Subtract five bytes for the protobuf field's tag and length prefix.
@@ -164,4 +181,25 @@ async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_
     }
     assert_eq!(*service.malformed.lock().unwrap(), [Code::Internal, Code::OutOfRange]);
     assert_eq!(service.messages.lock().unwrap().len(), 1, "only the sound one has arrived");
+}
+
+#[tokio::test]
+async fn every_call_without_an_incarnation_is_refused_with_the_upgrade_step() {
+    let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = format!("http://{}", incoming.local_addr().unwrap());
+    let service = Arc::new(Fake::default());
+    tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
+    let mut client =
+        tonic::client::Grpc::new(Endpoint::from_shared(address).unwrap().connect_lazy());
+    let quorum = ["Messages", "Snapshot", "Follow", "Introduce"].map(|call| ("Quorum", call));
+    let cluster = ["Register", "Heartbeat", "Submit", "Metadata"].map(|call| ("Cluster", call));
+    for (name, call) in quorum.into_iter().chain(cluster) {
+        client.ready().await.unwrap();
+        let path = format!("/headwater.controller.{name}/{call}").parse().unwrap();
+        let codec = tonic_prost::ProstCodec::<(), ()>::default();
+        let refusal = client.unary(tonic::Request::new(()), path, codec).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::FailedPrecondition, "{call}");
+        assert!(refusal.message().contains("upgrade all nodes to 0.1.4 first"), "{refusal}");
+    }
+    assert!(service.messages.lock().unwrap().is_empty() && service.held.lock().unwrap().is_empty());
 }

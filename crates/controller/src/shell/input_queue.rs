@@ -10,7 +10,7 @@ use crate::grpc::{
     SnapshotRequest, VoterReport,
 };
 use crate::sessions::Heartbeat;
-use headwater_metadata::command::{CommandError, CommandReply, encode_outcome};
+use headwater_metadata::command::{CommandError, encode_outcome};
 use headwater_types::{BrokerId, EndOffset};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -60,32 +60,32 @@ impl RefusalCounts {
 }
 
 /// An event for the controller's thread, from a peer or a disk job. The semaphore permit in a variant counts its bytes
-/// against the queue's size limit. The incarnation is that of the peer's process, unless its release sends none.
+/// against the queue's size limit. The incarnation is that of the peer's process.
 pub(super) enum Input {
     /// A Raft message.
-    Message(Option<Incarnation>, RaftMessage, OwnedSemaphorePermit),
+    Message(Incarnation, RaftMessage, OwnedSemaphorePermit),
     /// A Raft message on a stream that this node has opened, so its sender needs no check.
     Followed(RaftMessage, OwnedSemaphorePermit),
     /// An observer that has no controller listener opens a stream to receive its Raft messages.
-    Follow(Option<Incarnation>, FollowRequest, mpsc::Sender<Result<RaftMessage, Status>>),
+    Follow(Incarnation, FollowRequest, mpsc::Sender<Result<RaftMessage, Status>>),
     /// A peer requests a snapshot chunk.
-    ChunkRequest(Option<Incarnation>, SnapshotRequest, mpsc::Sender<Result<SnapshotChunk, Status>>),
+    ChunkRequest(Incarnation, SnapshotRequest, mpsc::Sender<Result<SnapshotChunk, Status>>),
     /// A requested snapshot chunk, with the Raft id of its sender.
     Chunk(u64, SnapshotChunk),
     /// A node introduces itself.
-    Introduction(Option<Incarnation>, Box<Report>, Reply<VoterReport>),
+    Introduction(Incarnation, Box<Report>, Reply<VoterReport>),
     /// Another node forwards a command.
-    Command(Option<Incarnation>, CommandRequest, Reply<CommandResponse>, OwnedSemaphorePermit),
+    Command(Incarnation, CommandRequest, Reply<CommandResponse>, OwnedSemaphorePermit),
     /// A forwarded command that the other node did not accept.
     NotAccepted(PendingCommand),
     /// A broker heartbeat, sent to this node because the broker considers it the active controller.
-    Heartbeat(Option<Incarnation>, Heartbeat, Reply<HeartbeatResponse>),
+    Heartbeat(Incarnation, Heartbeat, Reply<HeartbeatResponse>),
     /// The controller port at this address has refused a connection.
     ConnectionRefused(String),
     /// The client port of the broker with this Raft id has refused a connection.
     BrokerGone(u64),
     /// Another controller's address, and its response to this node's introduction.
-    Report(String, Option<Incarnation>, Box<Report>),
+    Report(String, Incarnation, Box<Report>),
     /// Disk work has ended.
     JobEnded(EndedJob),
 }
@@ -100,8 +100,6 @@ pub(super) struct InputQueue {
     identity: Arc<OnceLock<Report>>,
     /// This process.
     incarnation: Incarnation,
-    /// The process whose calls this clone of the queue receives.
-    caller: Option<Incarnation>,
 }
 
 impl InputQueue {
@@ -117,7 +115,6 @@ impl InputQueue {
                 shared,
                 identity: Arc::default(),
                 incarnation,
-                caller: None,
             },
             receiver,
         )
@@ -168,9 +165,9 @@ impl InputQueue {
 }
 
 impl Service for InputQueue {
-    fn raft_message(&self, message: RaftMessage) -> bool {
+    fn raft_message(&self, caller: Incarnation, message: RaftMessage) -> bool {
         let Some((permit, bytes)) = self.reserve(message.encoded_len()) else { return false };
-        permit.send(Input::Message(self.caller, message, bytes));
+        permit.send(Input::Message(caller, message, bytes));
         true
     }
 
@@ -178,25 +175,35 @@ impl Service for InputQueue {
         self.shared.refused.record("malformed", status.message());
     }
 
-    fn follow(&self, request: FollowRequest, out: mpsc::Sender<Result<RaftMessage, Status>>) {
+    fn follow(
+        &self,
+        caller: Incarnation,
+        request: FollowRequest,
+        out: mpsc::Sender<Result<RaftMessage, Status>>,
+    ) {
         match request.encoded_len() <= REQUEST_BYTES_MAX {
-            true => self.offer(Input::Follow(self.caller, request, out)),
+            true => self.offer(Input::Follow(caller, request, out)),
             false => self.shared.refused.record("malformed", "a request for messages"),
         }
     }
 
-    fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>) {
+    fn snapshot(
+        &self,
+        caller: Incarnation,
+        request: SnapshotRequest,
+        out: mpsc::Sender<Result<SnapshotChunk, Status>>,
+    ) {
         match request.encoded_len() <= REQUEST_BYTES_MAX {
-            true => self.offer(Input::ChunkRequest(self.caller, request, out)),
+            true => self.offer(Input::ChunkRequest(caller, request, out)),
             false => self.shared.refused.record("malformed", "a request for a snapshot"),
         }
     }
 
-    fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
+    fn introduce(&self, caller: Incarnation, report: VoterReport, reply: Reply<VoterReport>) {
         match Report::from_wire(report) {
             Some(report) => match self.identity_response(&report) {
                 Some(own) => drop(reply.send(Ok(own.to_wire()))),
-                None => self.offer(Input::Introduction(self.caller, Box::new(report), reply)),
+                None => self.offer(Input::Introduction(caller, Box::new(report), reply)),
             },
             None => self.shared.refused.record("malformed", "an introduction"),
         }
@@ -206,20 +213,23 @@ impl Service for InputQueue {
         let _ = reply.send(Err(Status::unimplemented("brokers register by Submit")));
     }
 
-    fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>) {
+    fn heartbeat(
+        &self,
+        caller: Incarnation,
+        request: HeartbeatRequest,
+        reply: Reply<HeartbeatResponse>,
+    ) {
         let heartbeat = Heartbeat {
             broker: BrokerId(request.broker_id),
             epoch: request.broker_epoch,
             applied: EndOffset(request.applied_offset),
         };
-        self.offer(Input::Heartbeat(self.caller, heartbeat, reply));
+        self.offer(Input::Heartbeat(caller, heartbeat, reply));
     }
 
-    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
+    fn submit(&self, caller: Incarnation, request: CommandRequest, reply: Reply<CommandResponse>) {
         match self.reserve(request.encoded_len()) {
-            Some((permit, bytes)) => {
-                permit.send(Input::Command(self.caller, request, reply, bytes))
-            }
+            Some((permit, bytes)) => permit.send(Input::Command(caller, request, reply, bytes)),
             None => refuse(reply, overloaded()),
         }
     }
@@ -228,12 +238,12 @@ impl Service for InputQueue {
         let _ = out.try_send(Err(Status::unimplemented("observers copy the metadata by Follow")));
     }
 
-    fn incarnation(&self) -> Option<Incarnation> {
-        Some(self.incarnation)
+    fn incarnation(&self) -> Incarnation {
+        self.incarnation
     }
 
-    fn for_caller(&self, caller: Incarnation) -> Option<Arc<dyn Service>> {
-        Some(Arc::new(Self { caller: Some(caller), ..self.clone() }))
+    fn too_old(&self, status: &Status) {
+        self.shared.refused.record("from a release that is too old", status.message());
     }
 }
 
@@ -249,13 +259,15 @@ mod tests {
     use crate::grpc::RaftEntry;
     use crate::grpc::mock::report;
 
+    const PEER: Incarnation = Incarnation(2);
+
     #[test]
     fn the_check_of_a_connection_does_not_wait_for_the_controller() {
         let (input_queue, _inputs) = InputQueue::open(Arc::default(), Incarnation::new(1));
         input_queue.identify_as(report(1, Some("ours")));
         let answer_to = |request: Report| {
             let (reply, mut answer) = tokio::sync::oneshot::channel();
-            input_queue.introduce(request.to_wire(), reply);
+            input_queue.introduce(PEER, request.to_wire(), reply);
             Report::from_wire(answer.try_recv().ok()?.ok()?)
         };
         assert_eq!(answer_to(Report::anonymous()).unwrap().record, report(1, Some("ours")).record);
@@ -268,11 +280,12 @@ mod tests {
         let (input_queue, mut inputs) = InputQueue::open(Arc::clone(&shared), Incarnation::new(1));
         let entry = RaftEntry { data: vec![0; INPUT_BYTES_MAX / 100].into(), ..Default::default() };
         let large = RaftMessage { entries: vec![entry], ..Default::default() };
-        assert_eq!((0..110).filter(|_| input_queue.raft_message(large.clone())).count(), 99);
+        assert_eq!((0..110).filter(|_| input_queue.raft_message(PEER, large.clone())).count(), 99);
         assert_eq!(shared.refused.total(), 11);
         drop(inputs.try_recv());
-        assert!(input_queue.raft_message(large));
-        let small = (0..INPUTS_MAX).filter(|_| input_queue.raft_message(RaftMessage::default()));
+        assert!(input_queue.raft_message(PEER, large));
+        let small =
+            (0..INPUTS_MAX).filter(|_| input_queue.raft_message(PEER, RaftMessage::default()));
         assert_eq!(small.count(), INPUTS_MAX - 99);
     }
 }

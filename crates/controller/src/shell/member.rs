@@ -274,6 +274,7 @@ impl Member {
             return Err(FirstStartError::Refused(reason));
         }
         options.initialize.cluster_id = set.cluster_id.clone();
+        first_start.fit_level(&mut options.initialize);
         let membership = Membership { timeouts, ..first_start.membership(&set) };
         input_queue.identify_as(first_start.report());
         links.join(set.name(), (!listens).then_some(membership.raft_id));

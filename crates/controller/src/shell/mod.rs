@@ -10,6 +10,7 @@ mod member;
 mod member_tests;
 mod other_controllers;
 mod probes;
+mod raise_log;
 mod runner;
 #[cfg(test)]
 mod tests;

@@ -11,9 +11,7 @@ use crate::grpc::dial::{DialError, Purpose, Target};
 use crate::grpc::{CONNECT_TIMEOUT, CommandRequest, Credentials, Peer};
 use crate::recovery::Recovery;
 use headwater_client::Security;
-use headwater_metadata::command::{
-    Command, CommandError, CommandOutcome, CommandReply, decode_outcome,
-};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, decode_outcome};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,8 +150,7 @@ impl OtherControllers {
 }
 
 /// Returns the reason, if any, why a node must not start after a quorum recovery, for example that the old quorum is
-/// still running. Call this before the node becomes leader. Once it leads, clients cache its new epochs, and members on
-/// release 0.1.0 stop when they see its voter set.
+/// still running. Call this before the node becomes leader. Once it leads, clients cache its new epochs.
 pub(super) async fn check_survivor(
     own: &Report,
     credentials: &Arc<Credentials>,

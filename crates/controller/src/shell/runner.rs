@@ -6,6 +6,7 @@ use super::handle::{
 use super::input_queue::{Input, refuse};
 use super::keep_alive::KeepAlive;
 use super::links::{Links, no_leader, write_session};
+use super::raise_log::RaiseLog;
 use super::ticker::Ticker;
 use crate::core::{
     Committed, MessageError, QuorumStatus, TICK, VoterStatus, node_of, not_controller, overloaded,
@@ -19,9 +20,8 @@ use crate::grpc::{
     CommandRequest, CommandResponse, RaftMessage, Reply, SnapshotChunk, SnapshotRequest,
 };
 use crate::storage::{SnapshotJob, StorageError, WrittenSnapshot};
-use headwater_metadata::command::{
-    Command, CommandError, CommandOutcome, CommandReply, encode_outcome,
-};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, encode_outcome};
+use headwater_metadata::decide::RaiseStatus;
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -30,6 +30,9 @@ use tokio::time::Instant;
 
 /// How often a write is tried again while the disk is full.
 const FULL_RETRY: Duration = Duration::from_millis(500);
+
+/// How often a standalone controller counts time towards a pending raise of `headwater.version`.
+const RAISE_STEP: Duration = Duration::from_secs(1);
 
 /// The limit of concurrent snapshot chunk reads for other voters.
 const READS_MAX: usize = 16;
@@ -72,6 +75,7 @@ pub(super) struct Runner {
     env: ThreadEnvironment,
     /// Commands that wait for an active controller.
     leaderless: Vec<PendingCommand>,
+    raise_log: RaiseLog,
 }
 
 /// The driver's interface to the rest of the process.
@@ -269,7 +273,8 @@ impl Runner {
     }
 
     fn new(driver: Driver<CommandCallback>, env: ThreadEnvironment) -> Self {
-        let mut runner = Self { driver, env, leaderless: Vec::new() };
+        let mut runner =
+            Self { driver, env, leaderless: Vec::new(), raise_log: RaiseLog::default() };
         *lock(&runner.env.shared.image) = Arc::clone(runner.driver.image());
         runner.publish_status();
         runner
@@ -343,6 +348,7 @@ impl Runner {
         // When to retry a write that failed on a full disk. It is declared outside the loop, or every peer message and
         // tick would reset it.
         let mut retry_at = Instant::now();
+        let mut raise_step_at = Instant::now() + RAISE_STEP;
         loop {
             let (peers, is_connected) = (self.driver.has_peers(), self.env.peers.is_some());
             let shared = Arc::clone(&self.env.shared);
@@ -350,6 +356,7 @@ impl Runner {
             if !full {
                 retry_at = Instant::now() + FULL_RETRY;
             }
+            let may_raise = self.driver.raise_status() != Some(RaiseStatus::Done);
             let first = tokio::select! {
                 // A member with a full disk still forwards commands to the active controller.
                 request = requests.recv(), if !full || peers => request,
@@ -372,6 +379,13 @@ impl Runner {
                 }
                 input = next_input(&mut self.env.peers) => {
                     self.handle(input)?;
+                    self.work()?;
+                    continue;
+                }
+                // A step counts no more than its length, even if the process was suspended meanwhile.
+                () = tokio::time::sleep_until(raise_step_at), if may_raise && !is_connected => {
+                    raise_step_at = Instant::now() + RAISE_STEP;
+                    self.driver.advance_raise(RAISE_STEP);
                     self.work()?;
                     continue;
                 }
@@ -490,7 +504,7 @@ impl Runner {
             }
             Input::Chunk(from, chunk) => driver.handle_snapshot_chunk(from, chunk, env)?,
             Input::Introduction(sender, asking, reply) => {
-                if let Some(answer) = driver.handle_introduction_from(sender, &asking) {
+                if let Some(answer) = driver.handle_introduction(sender, &asking) {
                     let _ = reply.send(Ok(answer.to_wire()));
                 }
             }
@@ -513,7 +527,7 @@ impl Runner {
             }
             Input::BrokerGone(raft_id) => driver.refused(raft_id),
             Input::Report(address, responder, report) => {
-                driver.take_report_from(&address, responder, *report);
+                driver.take_report(&address, responder, *report);
                 if let Some(peers) = &mut env.peers {
                     peers.route(driver);
                 }
@@ -526,7 +540,7 @@ impl Runner {
     /// Handles a command that another node has forwarded, or that a tool has sent.
     fn handle_forwarded(
         &mut self,
-        sender: Option<Incarnation>,
+        sender: Incarnation,
         request: &CommandRequest,
         reply: Reply<CommandResponse>,
     ) {
@@ -538,15 +552,14 @@ impl Runner {
                 return refuse(reply, error);
             }
         };
-        if !self.driver.accepts_command_from(sender, &command) {
+        if !self.driver.accepts_calls_from(sender) {
             // A real peer retries, and is verified by then.
             return refuse(reply, not_controller());
         }
         if let Command::AdoptTopic(topic) = &command
             && let Err(error) = self.driver.check_stopped(topic.broker, request.broker_epoch)
         {
-            // The tools of earlier releases retry only after NOT_CONTROLLER.
-            return refuse(reply, if sender.is_some() { error } else { not_controller() });
+            return refuse(reply, error);
         }
         let shared = Arc::clone(&self.env.shared);
         let answer = move |outcome: CommandOutcome| {
@@ -638,6 +651,7 @@ impl Runner {
         let now = self.driver.quorum();
         let before = std::mem::replace(&mut *lock(&self.env.shared.quorum), now.clone());
         self.update_metrics();
+        self.raise_log.log_changes(self.driver.image(), self.driver.raise_status());
         if self.env.peers.is_some() {
             log_changes(&before, &now);
         }

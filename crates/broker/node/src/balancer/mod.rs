@@ -16,7 +16,7 @@ use crate::outbox::{Outbox, Pool};
 use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
 use headwater_balancer::{Move, Problem, Status};
 use headwater_metadata::decide::check_nodes_support;
-use headwater_metadata::image::{BrokerImage, Image};
+use headwater_metadata::image::Image;
 use headwater_metadata::version;
 use headwater_protocol::extension::balancer::{BalancerState, Downtime, Traffic};
 use headwater_protocol::messages::describe_log_dirs::{
@@ -223,15 +223,9 @@ fn mode(node: &Node, view: &View) -> Mode {
     }
 }
 
-/// The active broker with the lowest id whose release has a balancer.
+/// The active broker with the lowest id.
 fn runner_of(image: &Image) -> Option<BrokerId> {
-    let has_balancer = |broker: &BrokerImage| {
-        broker
-            .features
-            .get(version::FEATURE)
-            .is_none_or(|levels| levels.contains(version::BALANCER))
-    };
-    image.brokers().find(|one| one.is_active() && has_balancer(one)).map(|one| one.id)
+    image.brokers().find(|one| one.is_active()).map(|one| one.id)
 }
 
 /// Whether this broker runs the rounds. A single broker has nothing to plan.

@@ -102,11 +102,11 @@ impl Planner {
             let (partition_epoch, replicas) = (state.partition_epoch, one.to.clone());
             moves.push(AutomaticMove { partition, partition_epoch, replicas });
         }
-        // The controller cannot see a setting in the brokers' files. The raised level tells it to record pins.
-        let level = view.image.feature_level(version::FEATURE);
-        let raises_level = view.settings.balancer_enable == Some(true)
-            && (version::FIRST..version::BALANCER).contains(&level);
-        if raises_level || !moves.is_empty() {
+        // The controller cannot see a setting in the brokers' files. A command without moves tells it to record pins.
+        let is_first_use = view.settings.balancer_enable == Some(true)
+            && view.image.feature_level(version::FEATURE) >= version::FIRST
+            && !view.image.has_used_balancer();
+        if is_first_use || !moves.is_empty() {
             let limit = view.settings.balancer_moves_per_broker_max;
             let moves_per_broker_max = limit.try_into().unwrap_or(u32::MAX);
             out.submit(Command::Balance { moves, moves_per_broker_max }, None);

@@ -5,13 +5,11 @@
 use super::phase::OpenLog;
 use super::{Partition, PartitionError, State};
 use crate::topic_name::is_internal;
-use headwater_log::SpaceUse;
-use headwater_log::{AppendError, Appended, DiskError, Log};
-use headwater_metadata::image::{Image, PartitionImage};
-use headwater_metadata::version;
+use headwater_log::{AppendError, Appended, DiskError, Log, SpaceUse};
+use headwater_metadata::image::PartitionImage;
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::Leader;
-use headwater_types::{BrokerId, Now};
+use headwater_types::Now;
 use std::io;
 use std::path::Path;
 
@@ -54,13 +52,6 @@ impl FullDisk {
         let lasts = |since_ms| now.monotonic_ms.saturating_sub(since_ms) >= PERSISTENT_AFTER_MS;
         self.is_still_full(now) || self.no_room_ms.is_some_and(lasts)
     }
-}
-
-/// Whether a broker's release has the reserve. An older one reports a full disk until its next append, so its leader
-/// must not wait for that report to end.
-pub(super) fn keeps_reserve(cluster: &Image, broker: BrokerId) -> bool {
-    let levels = cluster.broker(broker).and_then(|one| one.features.get(version::FEATURE));
-    levels.is_none_or(|levels| levels.max_level > version::RECOVERY)
 }
 
 impl Partition {

@@ -1,6 +1,5 @@
 //! A partition's leader logic: serves the followers' fetches, and proposes ISR changes.
 
-use super::full_disk::keeps_reserve;
 use super::phase::{OpenLog, Phase};
 use super::waiters::Waiters;
 use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch, epoch_end};
@@ -241,11 +240,6 @@ impl Partition {
             let broker = cluster.broker(id).filter(|_| image.replicas.contains(&id));
             broker.is_some_and(|one| image.is_online_on(one) && (epoch == -1 || epoch == one.epoch))
         };
-        if let Some(full) =
-            leader.required_full_follower().filter(|id| !keeps_reserve(cluster, *id))
-        {
-            leader.forget_full(full);
-        }
         if self.broker.transfers.is_stopping() {
             leader.set_stopping(now.monotonic_ms);
         }

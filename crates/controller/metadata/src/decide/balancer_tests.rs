@@ -112,16 +112,6 @@ impl Cluster {
         self.propose(index, &self.state(index).replicas);
     }
 
-    /// Registers the brokers again, as those of a release that transfers its leaderships.
-    fn with_transfers(mut self) -> Self {
-        for id in 1..=6 {
-            let features = [version::FEATURE, version::LEADER_TRANSFER];
-            let features = features.map(|name| (name.into(), version::SUPPORTED)).to_vec();
-            self.run(Command::RegisterBroker(RegisterBroker { features, ..broker(id) }));
-        }
-        self
-    }
-
     /// The leader and the next leader of partition 0.
     fn leaders(&self) -> [Option<i32>; 2] {
         let state = partitions::find(&self.0.image, self.id(0)).unwrap();
@@ -197,6 +187,7 @@ fn a_new_order_changes_the_leader_and_makes_older_plans_stale() {
     let mut cluster = Cluster::new(&[&[1, 2]]);
     let stale = cluster.plan(0, &[1, 3]);
     assert_eq!(cluster.balance(0, &[2, 1]), OK);
+    cluster.propose(0, &[BrokerId(2)]);
     assert_eq!((cluster.state(0).leader, cluster.is_marked(0)), (Some(BrokerId(2)), false));
     assert_eq!(cluster.submit(stale), ErrorCode::InvalidUpdateVersion);
 }
@@ -281,6 +272,40 @@ fn pins_do_not_count_against_the_size_of_a_request() {
 }
 
 #[test]
+fn a_raised_cluster_records_pins_only_once_its_balancer_has_been_on() {
+    let raise = |cluster: &mut Cluster| {
+        let features = vec![(version::FEATURE.into(), version::SUPPORTED)];
+        let (name, level) = (version::FEATURE.into(), version::BALANCER_MARK);
+        let updates = vec![FeatureUpdate { name, level, upgrade_type: UpgradeType::Upgrade }];
+        let command = Command::UpdateFeatures(UpdateFeatures { updates, validate_only: false });
+        cluster.0.run_under(command, &Policy { features, ..Policy::free() }).unwrap();
+        assert_eq!(cluster.level(), level);
+    };
+    let switch = |cluster: &mut Cluster, is_on| {
+        cluster.set(ConfigResource::all_brokers(), "confluent.balancer.enable", is_on);
+    };
+    let pins = |cluster: &mut Cluster, index| {
+        let mut command = reassignment(Some(&[2, 1]));
+        command.partitions[0].partition = PartitionIndex(index);
+        cluster.run(Command::ReassignPartitions(command));
+        cluster.is_pinned(index)
+    };
+    for is_raised_first in [true, false] {
+        let replicas = [&[1, 2][..]; 3];
+        let mut cluster = Cluster::start(false, version::BALANCER_MARK, &replicas);
+        if is_raised_first {
+            raise(&mut cluster);
+        }
+        assert!(!pins(&mut cluster, 0));
+        switch(&mut cluster, "true");
+        assert!(pins(&mut cluster, 1));
+        switch(&mut cluster, "false");
+        raise(&mut cluster);
+        assert!(pins(&mut cluster, 2), "raised first: {is_raised_first}");
+    }
+}
+
+#[test]
 fn the_level_rises_only_if_the_balancer_is_on_and_all_nodes_know_it() {
     let mut mixed = Cluster::start(true, version::RECOVERY, &[&[1, 2]]);
     assert_eq!(mixed.balance(0, &[1, 3]), ErrorCode::UnsupportedVersion);
@@ -298,7 +323,7 @@ fn the_level_rises_only_if_the_balancer_is_on_and_all_nodes_know_it() {
 
 #[test]
 fn a_preferred_election_waits_for_the_leader_and_keeps_the_isr() {
-    let mut cluster = Cluster::new(&[&[1, 2, 3]]).with_transfers();
+    let mut cluster = Cluster::new(&[&[1, 2, 3]]);
     cluster.reassign(Some(&[2, 1, 3]));
     assert!(cluster.elect(ElectionType::Preferred) && cluster.elect(ElectionType::Preferred));
     assert_eq!(cluster.leaders(), [Some(1), Some(2)]);
@@ -311,7 +336,7 @@ fn a_preferred_election_waits_for_the_leader_and_keeps_the_isr() {
 #[test]
 fn a_move_of_the_leader_ends_with_its_transfer_or_its_failure() {
     for fails in [false, true] {
-        let mut cluster = Cluster::new(&[&[1, 2]]).with_transfers();
+        let mut cluster = Cluster::new(&[&[1, 2]]);
         cluster.balance(0, &[3, 2]);
         cluster.catch_up(0);
         assert_eq!((cluster.leaders(), cluster.is_marked(0)), ([Some(1), Some(3)], true));
@@ -325,7 +350,7 @@ fn a_move_of_the_leader_ends_with_its_transfer_or_its_failure() {
 
 #[test]
 fn a_failed_successor_leaves_the_leader_in_place() {
-    let mut cluster = Cluster::new(&[&[1, 2]]).with_transfers();
+    let mut cluster = Cluster::new(&[&[1, 2]]);
     cluster.balance(0, &[2, 1]);
     assert_eq!(cluster.leaders(), [Some(1), Some(2)]);
     cluster.run(Command::FenceBroker(BrokerId(2)));
@@ -335,7 +360,7 @@ fn a_failed_successor_leaves_the_leader_in_place() {
 #[test]
 fn a_new_replica_that_leads_is_removed_only_after_its_transfer() {
     for target in [None, Some(&[1, 2][..])] {
-        let mut cluster = Cluster::new(&[&[1, 2]]).with_transfers();
+        let mut cluster = Cluster::new(&[&[1, 2]]);
         cluster.reassign(Some(&[3, 4]));
         cluster.propose(0, &ids(&[1, 2, 3]));
         cluster.elect(ElectionType::Preferred);

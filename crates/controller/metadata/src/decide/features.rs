@@ -19,9 +19,7 @@ pub(super) fn update(
     for update in &command.updates {
         check(out.image(), update, context)?;
         if out.image().feature_level(&update.name) != update.level {
-            let record =
-                FeatureLevelRecord { name: update.name.clone(), level: update.level.into() };
-            out.emit(Kind::FeatureLevel(record))?;
+            set_level(out, &update.name, update.level)?;
         }
     }
     if command.validate_only {
@@ -97,15 +95,27 @@ fn check(
 pub(super) fn require(out: &mut Emitter, level: i16) -> Result<(), CommandError> {
     if is_below(out.image(), level) {
         check_nodes_support(out.image(), level)?;
-        let record = FeatureLevelRecord { name: version::FEATURE.to_owned(), level: level.into() };
-        out.emit(Kind::FeatureLevel(record))?;
+        set_level(out, version::FEATURE, level)?;
+    }
+    Ok(())
+}
+
+/// Changes a feature's level. If only the old level said that the balancer has been on, a record takes that over.
+fn set_level(out: &mut Emitter, name: &str, level: i16) -> Result<(), CommandError> {
+    let had_used_balancer = out.image().has_used_balancer();
+    out.emit(Kind::FeatureLevel(FeatureLevelRecord {
+        name: name.to_owned(),
+        level: level.into(),
+    }))?;
+    if had_used_balancer && !out.image().has_used_balancer() {
+        out.uncounted(|out| out.emit(Image::balancer_used_record()))?;
     }
     Ok(())
 }
 
 /// Whether `headwater.version` is set and below `level`. A program that embeds the controller may run it without this
 /// feature.
-fn is_below(image: &Image, level: i16) -> bool {
+pub(super) fn is_below(image: &Image, level: i16) -> bool {
     (version::FIRST..level).contains(&image.feature_level(version::FEATURE))
 }
 

@@ -5,7 +5,6 @@ use super::tests::{TestCluster, broker, create};
 use super::*;
 use crate::command::*;
 use crate::image::{Image, ImageBuilder, Position, delta};
-use crate::version;
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use proptest::prelude::*;
 
@@ -76,9 +75,6 @@ fn command(step: Step, image: &Image) -> Command {
             let mut request = broker(id);
             request.incarnation_id = Uuid([incarnation; 16]);
             request.fenced = fenced;
-            if incarnation > 0 {
-                request.features = vec![(version::LEADER_TRANSFER.into(), version::SUPPORTED)];
-            }
             Command::RegisterBroker(request)
         }
         Step::Unregister(id) => Command::UnregisterBroker(BrokerId(id)),

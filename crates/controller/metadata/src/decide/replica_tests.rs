@@ -141,6 +141,13 @@ impl Cluster {
         self
     }
 
+    /// The leader confirms the transfer that the controller has asked for.
+    #[track_caller]
+    fn transfer(&mut self) -> &mut Self {
+        let successor = self.state().next_leader.expect("a transfer is pending");
+        self.in_sync(&[successor.0])
+    }
+
     fn assign(&mut self, id: i32, directory: Uuid) -> Result<&mut Self, ErrorCode> {
         let reply = self.run(Command::AssignReplicasToDirs(AssignReplicasToDirs {
             broker: BrokerId(id),
@@ -433,7 +440,7 @@ fn the_preferred_replica_takes_over_when_it_is_in_sync() {
     let refused = cluster.fence(&[1]).unfence(1).elect(ElectionType::Preferred).err();
     assert_eq!(refused, Some(ErrorCode::PreferredLeaderNotAvailable));
     cluster.in_sync(&[1, 2]).assert_state("1,2 leader 2 isr 1,2");
-    cluster.elect(ElectionType::Preferred).unwrap().assert_state("1,2 leader 1 isr 1,2");
+    cluster.elect(ElectionType::Preferred).unwrap().transfer().assert_state("1,2 leader 1 isr 1,2");
 }
 
 #[test]
@@ -443,7 +450,11 @@ fn old_replicas_stay_until_all_new_ones_are_in_sync() {
     cluster.in_sync(&[1, 2, 3, 4]).fence(&[4]).in_sync(&[1, 2, 3, 5]);
     cluster.assert_state("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3,5");
     assert_eq!(cluster.0.image.topic_named("t").unwrap().replication_factor(), 3);
-    cluster.unfence(4).in_sync(&[1, 2, 3, 4, 5]).assert_state("5,4,3 leader 5 isr 3,4,5");
+    cluster
+        .unfence(4)
+        .in_sync(&[1, 2, 3, 4, 5])
+        .transfer()
+        .assert_state("5,4,3 leader 5 isr 3,4,5");
     assert_eq!(cluster.state().directories, [5, 4, 3].map(|id| broker(id).log_dirs[0]));
 }
 
@@ -488,7 +499,7 @@ fn the_only_complete_replica_survives_a_cancel_and_another_target() {
     assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
     assert_eq!(cluster.fence(&[2]).cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
     cluster.reassign(&[1]).assert_state("1,2 -2 elr 2");
-    cluster.unfence(2).in_sync(&[1, 2]).assert_state("1 leader 1 isr 1");
+    cluster.unfence(2).in_sync(&[1, 2]).transfer().assert_state("1 leader 1 isr 1");
 }
 
 #[test]
@@ -596,7 +607,7 @@ fn a_missing_only_copy_leads_again_when_its_disk_or_its_files_return() {
 #[test]
 fn an_only_copy_without_a_reported_log_directory_may_be_in_the_missing_one() {
     let (mut cluster, first) = (Cluster::with(&[1]), broker(2).log_dirs[0]);
-    cluster.restart_with(2, &[first, OTHER_LOG_DIR]).reassign(&[2]).in_sync(&[1, 2]);
+    cluster.restart_with(2, &[first, OTHER_LOG_DIR]).reassign(&[2]).in_sync(&[1, 2]).transfer();
     assert_eq!(cluster.state().directories, [Uuid::ZERO]);
     cluster.restart_with(2, &[first]).restart_with(2, &[first]).assert_state("2 elr 2");
 }

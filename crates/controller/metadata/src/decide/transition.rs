@@ -15,7 +15,6 @@ use super::{DecideContext, Emitter};
 use crate::command::CommandError;
 use crate::image::{Image, PartitionImage, TopicImage};
 use crate::record::Kind;
-use crate::version;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
 
 /// Builds a change to one partition's state.
@@ -150,15 +149,11 @@ impl<'a> Transition<'a> {
         Some(new)
     }
 
-    /// The leader, if only a transfer may replace it. One that has failed, or is of an older release, is replaced at once.
+    /// The leader, if only a transfer may replace it. One that has failed is replaced at once.
     pub(super) fn running_leader(&self) -> Option<BrokerId> {
-        self.old.leader.filter(|&id| {
-            let broker = self.image.broker(id);
-            !self.is_transferred
-                && self.new.isr.contains(&id)
-                && self.can_lead(id)
-                && broker.is_some_and(|one| one.features.contains_key(version::LEADER_TRANSFER))
-        })
+        self.old
+            .leader
+            .filter(|&id| !self.is_transferred && self.new.isr.contains(&id) && self.can_lead(id))
     }
 
     fn is_successor(&self, id: BrokerId) -> bool {

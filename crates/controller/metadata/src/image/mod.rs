@@ -7,6 +7,7 @@ mod apply;
 mod balancer;
 mod broker;
 mod configs;
+mod controller_state;
 mod deleted;
 mod delta;
 mod export;

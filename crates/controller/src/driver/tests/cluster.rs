@@ -47,7 +47,7 @@ pub(super) enum Packet {
 pub(super) struct Envelope {
     from: String,
     pub(super) to: String,
-    sender: Option<Incarnation>,
+    sender: Incarnation,
     packet: Packet,
 }
 
@@ -136,9 +136,7 @@ pub(super) struct Machine {
     pub(super) profile: Profile,
     pub(super) settings: PeerSettings,
     /// The running process, as its peers see it.
-    pub(super) process: Option<Incarnation>,
-    /// Whether the next process sends no incarnation, like release 0.1.3.
-    pub(super) is_old_release: bool,
+    pub(super) process: Incarnation,
     /// Whether the quorum has yet to admit this metadata directory.
     awaits_admission: bool,
     /// The node's simulated disk is stalled until this time.
@@ -235,8 +233,7 @@ impl Cluster {
                     directory_id: dir,
                     profile,
                     settings: settings.clone(),
-                    process: None,
-                    is_old_release: false,
+                    process: Incarnation::default(),
                     awaits_admission: is_outside,
                     stalled_until_ms: 0,
                 },
@@ -367,16 +364,14 @@ impl Cluster {
             }
             Packet::Introduction(bytes) => {
                 let (request, mut answer) = (Report::decode(&bytes).unwrap(), None);
-                self.with(to, |driver, _| {
-                    answer = driver.handle_introduction_from(sender, &request)
-                });
+                self.with(to, |driver, _| answer = driver.handle_introduction(sender, &request));
                 if let Some(answer) = answer {
                     self.send(to, &address, Packet::IntroductionResponse(answer.encode()));
                 }
             }
             Packet::IntroductionResponse(bytes) => {
                 let response = Report::decode(&bytes).unwrap();
-                self.with(to, |driver, _| driver.take_report_from(&address, sender, response));
+                self.with(to, |driver, _| driver.take_report(&address, sender, response));
             }
             Packet::Request(bytes) => {
                 let request = SnapshotRequest::decode(&*bytes).unwrap();
@@ -502,7 +497,7 @@ impl Cluster {
         let opened = Driver::open_member(options, membership, seed, &mut machine.env);
         let mut driver = opened.unwrap_or_else(|error| panic!("node {id}: {error}"));
         driver.verify_peers(machine.settings.clone());
-        machine.process = (!machine.is_old_release).then(|| Incarnation::new(seed));
+        machine.process = Incarnation::new(seed);
         if let Some(ticks) = self.session_ticks {
             driver.keep_sessions(ticks);
         }
@@ -550,9 +545,7 @@ impl Cluster {
 
     pub(super) fn introduce(&mut self, to: u64, report: &Report) -> Option<Report> {
         let mut answer = None;
-        self.with(to, |driver, _| {
-            answer = driver.handle_introduction_from(Some(Incarnation::new(1)), report)
-        });
+        self.with(to, |driver, _| answer = driver.handle_introduction(Incarnation::new(1), report));
         answer
     }
 

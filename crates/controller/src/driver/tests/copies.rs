@@ -1,8 +1,8 @@
 //! Tests a quorum that runs on copies of another one's disks, and quorums whose addresses change.
 
-use super::cluster::{Cluster, Event, NO_FAULTS, create, register};
+use super::cluster::{Cluster, Event, NO_FAULTS, register};
 use crate::core::node_of;
-use crate::driver::{Incarnation, PeerSettings};
+use crate::driver::PeerSettings;
 use crate::first_start::{FirstStart, FirstVoters};
 use headwater_log::Fate;
 use headwater_metadata::command::{Command, RegisterBroker};
@@ -41,13 +41,12 @@ fn copy_of(original: &Cluster, bootstrap: &[&str]) -> Cluster {
 }
 
 /// A running copy without node 3, which sends that node's messages to the original's node 3.
-fn intruding_copy(original: &Cluster, is_old_release: bool) -> Cluster {
+fn intruding_copy(original: &Cluster) -> Cluster {
     let mut copy = copy_of(original, &[]);
     let addresses = ["copy:1", "copy:2", "host:3"].map(str::to_owned);
     for id in 1..=2 {
         let machine = copy.machines.get_mut(&id).unwrap();
         machine.settings.voters = (1..).map(node_of).zip(addresses.clone()).collect();
-        machine.is_old_release = is_old_release;
         copy.after(0, Event::Start(id));
     }
     copy
@@ -129,35 +128,33 @@ fn an_empty_node_does_not_follow_the_copied_addresses_that_a_controller_reports(
 
 #[test]
 fn the_original_ignores_a_copy_that_reaches_it_also_while_its_nodes_restart() {
-    for is_old_release in [false, true] {
-        let mut original = running();
-        let mut copy = intruding_copy(&original, is_old_release);
-        // The copy reaches only node 3, which can admit its nodes only as the leader.
-        while original.leader() != Some(3) {
-            restart_leader(&mut original);
-        }
-        let before = epoch(&original);
-        run_both(&mut original, &mut copy, 5_000);
-        while epoch(&copy) <= before {
-            restart_leader(&mut copy);
-        }
-        run_both(&mut original, &mut copy, 3_000);
-        assert_eq!((original.leader(), epoch(&original)), (Some(3), before));
-        let sender = copy.machines[&1].process;
-        original.with(3, |driver, _| {
-            assert!(!driver.take_refused_senders().is_empty());
-            assert!(!driver.accepts_command_from(sender, &create("t").into()));
-        });
-        for id in 1..=3 {
-            original.cut_power(id);
-            run_both(&mut original, &mut copy, 3_000);
-            original.after(0, Event::Start(id));
-            run_both(&mut original, &mut copy, 2_000);
-            assert_eq!(hosts(&original), ["host"; 3]);
-        }
-        assert!(!copy.acknowledged.is_empty());
-        assert_has_no_topic_of_the_copy(&original);
+    let mut original = running();
+    let mut copy = intruding_copy(&original);
+    // The copy reaches only node 3, which can admit its nodes only as the leader.
+    while original.leader() != Some(3) {
+        restart_leader(&mut original);
     }
+    let before = epoch(&original);
+    run_both(&mut original, &mut copy, 5_000);
+    while epoch(&copy) <= before {
+        restart_leader(&mut copy);
+    }
+    run_both(&mut original, &mut copy, 3_000);
+    assert_eq!((original.leader(), epoch(&original)), (Some(3), before));
+    let sender = copy.machines[&1].process;
+    original.with(3, |driver, _| {
+        assert!(!driver.take_refused_senders().is_empty());
+        assert!(!driver.accepts_calls_from(sender));
+    });
+    for id in 1..=3 {
+        original.cut_power(id);
+        run_both(&mut original, &mut copy, 3_000);
+        original.after(0, Event::Start(id));
+        run_both(&mut original, &mut copy, 2_000);
+        assert_eq!(hosts(&original), ["host"; 3]);
+    }
+    assert!(!copy.acknowledged.is_empty());
+    assert_has_no_topic_of_the_copy(&original);
 }
 
 /// Forces an election.
@@ -173,7 +170,7 @@ fn restart_leader(cluster: &mut Cluster) {
 #[test]
 fn all_members_report_two_leaders_in_one_epoch_until_the_second_is_long_gone() {
     let mut original = running();
-    let mut copy = intruding_copy(&original, false);
+    let mut copy = intruding_copy(&original);
     original.stop_requests();
     copy.stop_requests();
     copy.run_for(5_000);
@@ -224,46 +221,6 @@ fn a_node_that_the_election_needs_may_move() {
         assert_eq!(cluster.driver(id).not_ready_reason(), None, "node {id}");
     }
     assert_eq!(hosts(&cluster)[..2], ["second"; 2]);
-}
-
-#[test]
-fn nodes_of_the_old_release_upgrade_one_by_one_and_may_move_meanwhile() {
-    let mut cluster = Cluster::new(3, 1, NO_FAULTS);
-    for id in 1..=3 {
-        place(&mut cluster, id, "host", &["host:1", "host:2", "host:3"]);
-        cluster.machines.get_mut(&id).unwrap().is_old_release = true;
-    }
-    cluster.run_for(4_000);
-    for id in 1..=3 {
-        cluster.machines.get_mut(&id).unwrap().is_old_release = false;
-        restart(&mut cluster, id);
-        cluster.run_for(4_000);
-        assert_eq!(cluster.driver(id).not_ready_reason(), None, "node {id}");
-        assert_eq!(cluster.driver(cluster.leader().unwrap()).accepts_calls_from(None), id < 3);
-        if id == 1 {
-            cluster.cut_power(3);
-            place(&mut cluster, 3, "moved", &["host:1"]);
-            cluster.after(0, Event::Start(3));
-            cluster.run_for(20_000);
-            assert_eq!(hosts(&cluster), ["host", "host", "moved"]);
-        }
-    }
-    cluster.heal();
-}
-
-#[test]
-fn a_process_of_the_old_release_waits_before_it_replaces_a_node_without_a_listener() {
-    let (mut cluster, raft_id) = (running(), 8);
-    cluster.stop_requests();
-    let mut accepts = |sender, then_ms| {
-        let mut is_accepted = false;
-        cluster.with(1, |driver, _| is_accepted = driver.accept_follower(raft_id, sender));
-        cluster.run_for(then_ms);
-        is_accepted
-    };
-    let [first, second] = [1, 2].map(|random| Some(Incarnation::new(random)));
-    assert!(accepts(None, 0) && accepts(first, 0) && accepts(second, 20_000));
-    assert!(!accepts(None, 14_000) && !accepts(None, 2_000) && accepts(None, 0));
 }
 
 /// The registration of a broker's process at `host`.

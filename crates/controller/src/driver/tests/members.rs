@@ -258,7 +258,7 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
     let request = cluster.driver(1).introduction().unwrap();
     let answer = cluster.introduce(2, &request).unwrap();
     cluster.with(1, |driver, env| {
-        driver.take_report(answer);
+        driver.take_report("", crate::driver::Incarnation::new(1), answer);
         let error = driver.work(env).unwrap_err();
         assert!(error.to_string().contains("has a working majority"), "{error}");
     });

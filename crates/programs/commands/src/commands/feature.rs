@@ -5,10 +5,11 @@ use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Global};
 use crate::output::{Table, print};
+use crate::time::span;
 use clap::{Args, Subcommand};
-use headwater_client::AdminClient;
-use headwater_client::core::BrokerVersions;
-use headwater_client::core::admin::{UpdateFeatures, UpgradeType};
+use headwater_client::admin::{ConfigResource, DescribeConfigs, UpdateFeatures, UpgradeType};
+use headwater_client::{AdminClient, BrokerVersions};
+use headwater_metadata::version::{FEATURE, RAISE_DELAY};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -70,9 +71,13 @@ impl Command {
         with_admin(global, |admin| async move {
             let features = features(&*admin.broker_versions().await?);
             match self {
-                Self::List => print(global.output, &Listed { features }, |listed, out| {
-                    table(&listed.features).write(out)
-                }),
+                Self::List => {
+                    let note = raise_note(&admin, &features).await;
+                    print(global.output, &Listed { features }, |listed, out| {
+                        table(&listed.features).write(out)?;
+                        note.map_or(Ok(()), |note| writeln!(out, "\n{note}"))
+                    })
+                }
                 Self::Set(command) => command.run(&admin, &features, global.output).await,
             }
         })
@@ -132,6 +137,35 @@ impl Set {
         let text = format!("{name} is at level {old_level}: nothing was changed");
         Err(Failure::failed(text).with_remedy(remedy))
     }
+}
+
+/// Describes the pending raise of `headwater.version`, if the cluster is below the broker's newest level.
+async fn raise_note(admin: &AdminClient, features: &[Feature]) -> Option<String> {
+    let own = features.iter().find(|feature| feature.name == FEATURE)?;
+    let (level, newest) = (own.level?, own.max_supported?);
+    if level >= newest {
+        return None;
+    }
+    let state = match raise_delay_ms(admin).await.map(u64::try_from) {
+        Some(Ok(delay_ms)) => format!(
+            "{FEATURE} rises to {newest} by itself, once all nodes have run this release for {}.",
+            span(delay_ms / 1_000)
+        ),
+        Some(Err(_)) => format!("{RAISE_DELAY} holds {FEATURE} at {level}."),
+        None => format!("{FEATURE} is below its newest level."),
+    };
+    Some(format!(
+        "{state}\n`headwater feature set {FEATURE}={newest}` raises it now, which rules out a downgrade."
+    ))
+}
+
+/// The setting of one broker, if that broker knows it and the caller may read it.
+async fn raise_delay_ms(admin: &AdminClient) -> Option<i64> {
+    let broker = admin.describe_cluster(Default::default()).await.ok()?.brokers.first()?.id;
+    let resources = [(ConfigResource::broker(broker), Some(vec![RAISE_DELAY.to_owned()]))].into();
+    let call = DescribeConfigs { resources, ..Default::default() };
+    let configs = admin.describe_configs(call).await.into_values().next()?.ok()?;
+    configs.first()?.value.as_deref()?.trim().parse().ok()
 }
 
 fn parse_level(text: &str) -> Result<(String, i16), &'static str> {

@@ -138,6 +138,7 @@ fn decide_alone(
             delete_topic_enable: true,
             configs: Arc::new(TableRules::default()),
             features: vec![(VERSION_FEATURE.into(), version::SUPPORTED)],
+            raises_version: false,
         },
         snapshot_every: SnapshotEvery::default(),
     };

@@ -239,7 +239,7 @@ impl Broker {
     pub fn command(&mut self, command: Command) -> CommandReply {
         let outcome = self.decide(command);
         self.settle();
-        outcome.expect("the command is fine").into()
+        outcome.expect("the command is fine")
     }
 
     /// Runs several commands on the controller. The node applies all their metadata changes before it resumes any

@@ -27,13 +27,13 @@ pub(in crate::decide) fn start_moves(
     if cluster_setting(out.image()) == Some(false) {
         return Err(CommandError::new(ErrorCode::PolicyViolation, "The balancer is turned off."));
     }
-    features::require(out, version::BALANCER)?;
+    record_use(out)?;
     let mut results = Vec::with_capacity(moves.len());
     for one in moves {
         let planned = plan(out.image(), one, moves_per_broker_max, context);
         if let Ok(Some(new)) = &planned {
             let partition = one.partition;
-            let placement = placement_after(out.image(), partition, &new, context);
+            let placement = placement_after(out.image(), partition, new, context);
             out.emit(Kind::Partition(new.to_record(partition.topic, partition.partition)))?;
             mark_move(out, partition, new.is_reassigning())?;
             set_placement(out, partition, placement)?;
@@ -174,8 +174,7 @@ pub(in crate::decide) fn mark_move(
     emit_uncounted(out, &Record::MoveMark { partition, is_set })
 }
 
-/// Pins or unpins partitions of a topic. Does nothing in a cluster whose balancer has never been on, because the record
-/// would rule out a downgrade.
+/// Pins or unpins partitions of a topic. Does nothing in a cluster whose balancer has never been on.
 pub(in crate::decide) fn set_pins(
     out: &mut Emitter,
     topic: TopicId,
@@ -192,7 +191,20 @@ pub(in crate::decide) fn set_pins(
 }
 
 fn emit_uncounted(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
-    out.uncounted(|out| emit(out, record))
+    out.uncounted(|out| {
+        record_use(out)?;
+        emit(out, record)
+    })
+}
+
+/// Makes [`Image::has_used_balancer`] true, unless the cluster runs without `headwater.version`.
+fn record_use(out: &mut Emitter) -> Result<(), CommandError> {
+    features::require(out, version::BALANCER)?;
+    let level = out.image().feature_level(version::FEATURE);
+    if level >= version::BALANCER_MARK && !out.image().has_used_balancer() {
+        out.emit(Image::balancer_used_record())?;
+    }
+    Ok(())
 }
 
 /// A setting of the cluster, or else of this controller's start.
@@ -205,7 +217,7 @@ fn setting(image: &Image, name: &str, context: &DecideContext<'_>) -> Option<Str
 pub(in crate::decide) fn records_pins(image: &Image, context: &DecideContext<'_>) -> bool {
     let set = || setting(image, BALANCER_ENABLE, context);
     let is_on = || set().map_or(image.balances_by_default(), |text| is_true(&text));
-    image.feature_level(version::FEATURE) >= version::BALANCER
+    image.has_used_balancer()
         || is_on() && features::check_nodes_support(image, version::BALANCER).is_ok()
 }
 
