@@ -226,7 +226,7 @@ def levels(described):
 
 @case
 def the_active_controller_judges_an_upgrade():
-    """A cluster raises its level when its nodes join, so no higher level is left here."""
+    """A new cluster starts at the newest level, so no higher level is left here."""
     with three_nodes() as cluster:
         through = cluster.others()[0]
 
@@ -234,20 +234,19 @@ def the_active_controller_judges_an_upgrade():
             return cluster.forward(through, "kafka-features", *words, **named)
 
         before = levels(features("describe"))
-        # The first manual placement or automatic move raises the level to 6.
         own = before[OWN_FEATURE]
-        equal((own in ("2", "6"), before["kraft.version"]), (True, "1"))
+        equal((own, before["kraft.version"]), ("8", "1"))
         contains(features("upgrade", "--feature", f"{OWN_FEATURE}={own}", "--feature", "group.version=1"),
                  f"{OWN_FEATURE} was upgraded to {own}", "group.version was upgraded to 1")
         contains(features("upgrade", "--feature", f"{OWN_FEATURE}=99", fails=True),
-                 f"Local controller {cluster.controller()} only supports versions 1-7")
+                 f"Local controller {cluster.controller()} only supports versions 1-8")
         equal(levels(features("describe")), before)
 
 
 @case
 def an_upgrade_raises_the_level_of_a_single_node():
-    """Only a single node stays below the highest level."""
-    with Folder() as folder, Broker(folder).serving() as broker:
+    """The setting keeps a new node at the first level."""
+    with Folder() as folder, Broker(folder, "--set", "version.raise.delay.ms=-1").serving() as broker:
         def features(*words):
             return tool("kafka-features", "--bootstrap-server", broker.at, *words)
 
