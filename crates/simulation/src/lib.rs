@@ -55,7 +55,7 @@ pub use cluster::{Cluster, Problem, ProgramResult, Report, Scenario};
 pub use oracle::{Tally, Violation};
 pub use simulation::Outcome;
 
-use plan::{ClusterPlan, MachinePlan, Plan};
+use plan::Plan;
 use simulation::Simulation;
 use trace::Trace;
 

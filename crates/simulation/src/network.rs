@@ -367,7 +367,7 @@ impl Network {
     }
 
     /// Slows down the traffic from one party to another until `until`.
-    pub fn clog(&mut self, from: Party, to: Party, until: Micros) {
+    pub(crate) fn clog(&mut self, from: Party, to: Party, until: Micros) {
         let faults = self.route_faults.entry((from, to)).or_default();
         faults.clogged_until = faults.clogged_until.max(until);
     }

@@ -403,6 +403,7 @@ impl Oracle {
 
     /// Tracks a user program's record that a broker acknowledged or served, and reports a violation if a different
     /// record had the same offset. `content` is a digest of the record.
+    #[cfg_attr(not(feature = "cluster"), allow(dead_code, reason = "only `Cluster` calls it"))]
     pub fn note_program_record(&mut self, id: TopicPartition, offset: i64, content: u64) {
         if !self.was_unclean(id) && !self.program_records.record(id, offset, content) {
             let topic = self.image().and_then(|image| image.topic(id.topic));

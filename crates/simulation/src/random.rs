@@ -52,7 +52,7 @@ impl Random {
     }
 
     /// A random duration that averages about `mean`, with rare outliers of up to 20 times `mean`.
-    pub fn around(&mut self, mean: u64) -> u64 {
+    pub(crate) fn around(&mut self, mean: u64) -> u64 {
         let half = self.below(mean) + self.below(mean);
         if self.per_mille(20) { half * self.between(2, 10) } else { half }
     }

@@ -1,6 +1,5 @@
 //! Shrinks a failing run to a smaller one that still fails.
 
-use crate::faults::Fault;
 use crate::plan::Plan;
 
 /// Shrinks a failing plan by removing machines, faults and clients while `fails` still returns true. Shrinking each
@@ -41,12 +40,8 @@ fn shrink_list<T: Clone>(
     *list(plan) = kept;
 }
 
-/// Removes the faults that are not needed for `fails` to hold. It tries halves first, then ever smaller parts, until
+/// Removes the items that are not needed for `fails` to hold. It tries halves first, then ever smaller parts, until
 /// nothing more can be removed or it has made `tries` runs.
-pub fn shrink(faults: &[Fault], tries: usize, fails: impl FnMut(&[Fault]) -> bool) -> Vec<Fault> {
-    needed(faults, tries, fails)
-}
-
 fn needed<T: Clone>(all: &[T], mut tries: usize, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut kept = all.to_vec();
     let mut size = kept.len().div_ceil(2);
@@ -79,7 +74,7 @@ fn needed<T: Clone>(all: &[T], mut tries: usize, mut fails: impl FnMut(&[T]) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::FaultKind;
+    use crate::faults::{Fault, FaultKind};
 
     fn faults(count: u64) -> Vec<Fault> {
         (0..count)
@@ -90,8 +85,10 @@ mod tests {
     #[test]
     fn shrinking_removes_machines_faults_and_clients() {
         let plan = Plan::draw_with_machines(1, 5).expect("a plan");
-        let small =
-            shrink_plan(&plan, 100, |plan| plan.cluster.is_some() && plan.producers.len() > 1);
+        let redraw = |machines| Plan::draw_with_machines(1, machines).ok();
+        let small = shrink_plan(&plan, 100, redraw, |plan| {
+            plan.cluster.is_some() && plan.producers.len() > 1
+        });
         let left =
             [small.machines.len(), small.faults.len(), small.producers.len(), small.members.len()];
         assert_eq!(left, [3, 0, 2, 0]);
@@ -99,14 +96,14 @@ mod tests {
 
     #[test]
     fn shrinking_keeps_only_the_needed_faults() {
-        let needed = [3, 17];
-        let kept = shrink(&faults(40), 1_000, |some| {
-            needed.iter().all(|at| some.iter().any(|fault| fault.at == *at))
+        let wanted = [3, 17];
+        let kept = needed(&faults(40), 1_000, |some| {
+            wanted.iter().all(|at| some.iter().any(|fault| fault.at == *at))
         });
         let left: Vec<u64> = kept.iter().map(|fault| fault.at).collect();
-        assert_eq!(left, needed);
-        assert_eq!(shrink(&faults(40), 1_000, |_| true), []);
-        assert_eq!(shrink(&faults(5), 3, |_| false).len(), 5);
+        assert_eq!(left, wanted);
+        assert_eq!(needed(&faults(40), 1_000, |_| true), []);
+        assert_eq!(needed(&faults(5), 3, |_| false).len(), 5);
     }
 
     #[test]

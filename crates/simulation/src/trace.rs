@@ -92,7 +92,12 @@ impl Trace {
     }
 
     /// Logs a line about a machine, if text is enabled for that machine.
-    pub fn log_for(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
+    pub(crate) fn log_for(
+        &mut self,
+        machine: MachineId,
+        at: Micros,
+        words: impl FnOnce() -> String,
+    ) {
         if self.only.is_none_or(|only| only == machine) {
             self.log(at, || format!("{}: {}", machine.host(), words()));
         }

@@ -26,7 +26,7 @@ pub use raw::RawClient;
 pub use reader::{Reader, ReaderPlan};
 pub use records::RECORD_KEYS;
 pub(crate) use tables::{TableWriter, UNCLEAN_TABLE};
-pub use workload::{Role, Workload, WorkloadContext};
+pub use workload::{Role, Workload};
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};

@@ -30,7 +30,7 @@ impl Machine {
     }
 
     /// Flips bits in random replicas. The broker must not be running.
-    pub fn decay(&mut self, bits: u64, random: &mut Random) -> Corruption {
+    pub(crate) fn decay(&mut self, bits: u64, random: &mut Random) -> Corruption {
         let before: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Kept));
         let mut rotten = faults::decay(&self.disk, bits, random);
         // Treat all logs in a directory with a damaged journal as damaged, because after a power cut the journal may
@@ -52,12 +52,12 @@ impl Machine {
     }
 
     /// Whether [`Machine::decay`] has ever damaged this machine's replica of the partition.
-    pub fn has_decayed(&self, topic: &str, partition: PartitionIndex) -> bool {
+    pub(crate) fn has_decayed(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.decayed.iter().any(|one| one.topic == topic && one.partition == partition.0)
     }
 
     /// Whether `decay` has damaged any file.
-    pub fn decays(&self) -> bool {
+    pub(crate) fn decays(&self) -> bool {
         !self.decayed_files.is_empty()
     }
 
@@ -74,7 +74,7 @@ impl Machine {
     }
 
     /// Whether an fsync has failed or is scheduled to fail, and the disk has not been replaced since.
-    pub fn has_failing_sync(&self) -> bool {
+    pub(crate) fn has_failing_sync(&self) -> bool {
         self.failing_sync.is_some()
     }
 
@@ -84,7 +84,7 @@ impl Machine {
     }
 
     /// Lets the next `syncs` fsyncs succeed, and fails the one after them. Does nothing if no broker is running.
-    pub fn fail_sync(&mut self, syncs: u64) {
+    pub(crate) fn fail_sync(&mut self, syncs: u64) {
         if self.process.is_none() {
             return;
         }
@@ -114,7 +114,7 @@ impl Machine {
     }
 
     /// Slows down the disk's fsyncs until the given time.
-    pub fn slow_disk(&mut self, until: Micros) {
+    pub(crate) fn slow_disk(&mut self, until: Micros) {
         self.slow_until = self.slow_until.max(until);
     }
 }

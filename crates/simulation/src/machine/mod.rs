@@ -40,7 +40,7 @@ use headwater_controller::storage::SnapshotJob;
 use headwater_log::{Completion, DiskTask, MemoryDisk};
 use headwater_metadata::command::CommandOutcome;
 use headwater_metadata::config::ServerConfig;
-use headwater_node::{ConnectionId, ConnectionKey, Node, NodeEvent, Outbox, Ticket, Wake};
+use headwater_node::{ConnectionId, ConnectionKey, Node, NodeEvent, Outbox};
 use headwater_types::BrokerId;
 use metadata_dir::MetadataDamage;
 pub(crate) use process::Step;
@@ -297,7 +297,7 @@ impl Machine {
     }
 
     /// Sets the wall clock's offset from the true time, in ms.
-    pub fn set_clock(&mut self, offset_ms: i64) {
+    pub(crate) fn set_clock(&mut self, offset_ms: i64) {
         self.clock.set(offset_ms);
     }
 
@@ -337,7 +337,7 @@ impl Machine {
     }
 
     /// The time at which the broker resumes, or `None` if it is not paused.
-    pub fn paused_until(&self, now: Micros) -> Option<Micros> {
+    pub(crate) fn paused_until(&self, now: Micros) -> Option<Micros> {
         Some(self.paused_until).filter(|until| *until > now)
     }
 
@@ -362,7 +362,7 @@ impl Machine {
     }
 
     /// Plans a crash during the broker's next startup, after `operations` disk operations.
-    pub fn plan_startup_crash(&mut self, end: End, operations: Option<u64>) {
+    pub(crate) fn plan_startup_crash(&mut self, end: End, operations: Option<u64>) {
         let may = !self.has_failing_sync();
         self.planned_startup_crash = operations.filter(|_| may).map(|operations| (end, operations));
     }

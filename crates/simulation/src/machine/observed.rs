@@ -93,7 +93,7 @@ pub struct LedLog {
 impl Machine {
     /// The state of a replica's log, if this broker leads the partition and its disk has not failed. Call this only for
     /// an open log, because the call would open a closed one as a side effect.
-    pub fn led_log(&self, replica: &Partition, now: Micros) -> Option<LedLog> {
+    pub(crate) fn led_log(&self, replica: &Partition, now: Micros) -> Option<LedLog> {
         let seen = replica.with_log(LeaderEpoch::NONE, self.clock.now(now), |view| {
             view.log.failure().is_none().then(|| LedLog {
                 epoch: view.epoch,
@@ -108,7 +108,7 @@ impl Machine {
 
     /// Whether the topic would be in the broker's on-disk list of topics with unsynced committed records, if power were
     /// lost now. The restarted broker reports that list to the controller.
-    pub fn lists_unsynced(&self, topic: TopicId) -> bool {
+    pub(crate) fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {
             // Treat a log directory that cannot be opened as if it listed the topic, because in both cases its replicas

@@ -51,7 +51,7 @@ impl Peaks {
 
 impl Machine {
     /// The broker's resource usage and limits. Empty while no broker runs.
-    pub fn resource_usage(&mut self) -> Vec<ResourceUsage> {
+    pub(crate) fn resource_usage(&mut self) -> Vec<ResourceUsage> {
         let Some(process) = &mut self.process else { return Vec::new() };
         let in_flight = process.in_flight_by_connection().into_iter().max().unwrap_or(0);
         let node = process.node();

@@ -23,7 +23,7 @@ impl Machine {
     /// * A log's start offset, last stable offset, high watermark and end offset are in order.
     /// * On a standalone broker, each log with `durability=fsync` would still reach its high watermark if power were
     ///   lost now. In a cluster, that is checked with [`Machine::replicas`].
-    pub fn sweep(
+    pub(crate) fn sweep(
         &mut self,
         spared: impl Fn(&str) -> bool,
         now: Micros,

@@ -226,6 +226,7 @@ impl Oracle {
 
     /// Records that a user program has requested an unclean election, which is allowed even without
     /// `unclean.leader.election.enable`.
+    #[cfg_attr(not(feature = "cluster"), allow(dead_code, reason = "only `Cluster` calls it"))]
     pub fn note_unclean_request(&mut self) {
         self.is_unclean_requested = true;
     }

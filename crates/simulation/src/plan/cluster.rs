@@ -14,7 +14,7 @@ pub struct ClusterPlan {
     /// How long a broker may be silent before it is fenced.
     pub session: Micros,
     /// The class of faults that the cluster's topics are configured to survive.
-    pub hazard: Hazard,
+    pub(crate) hazard: Hazard,
     /// The minimum time for which a minority of the machines stays down after the other faults end. `None` if all
     /// machines are healed together.
     pub minority_away: Option<Micros>,

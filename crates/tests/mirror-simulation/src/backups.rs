@@ -22,8 +22,7 @@ pub struct Backup {
 
 /// Runs the command `cluster health` once.
 pub async fn check_health(site: Site, brokers_only: bool) -> Result<bool, Error> {
-    let mut options = health::Options::default();
-    options.brokers_only = brokers_only;
+    let options = health::Options { brokers_only, ..Default::default() };
     let report = health::check(&site.admin(), &options).await?;
     tracing::info!("OPERATOR finds {:?}", report.findings);
     // Simulated brokers do not describe their quorum, so that finding is always there.
@@ -122,7 +121,8 @@ impl Operator {
                 .await?;
         }
         with_bucket(site.index, |bucket| bucket.is_ahead = false);
-        retry("resume tiered storage", async || tier::resume(&site.admin(), false).await).await?;
+        let resume = async || tier::resume(&site.admin(), tier::ResumeOptions::default()).await;
+        retry("resume tiered storage", resume).await?;
         repeat_deletions(site).await?;
         // The bucket may have lost this topic since the backup.
         self.delete_passing().await?;
@@ -158,7 +158,7 @@ impl Operator {
                 }
                 plan => plan?,
             };
-            plan.execute(&admin, true, None).await
+            plan.execute(&admin, true, None).await.map(drop)
         };
         retry("restore from the bucket", restore).await?;
         repeat_deletions(site).await?;

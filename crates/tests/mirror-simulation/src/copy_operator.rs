@@ -123,7 +123,8 @@ pub async fn restore(site: Site, takes_over: bool, force: bool) -> Attempt {
     if force {
         plan.force();
     }
-    Ok(plan.execute(&admin, takes_over, None).await?)
+    plan.execute(&admin, takes_over, None).await?;
+    Ok(())
 }
 
 /// Runs the command `drill restore`, and returns its problems.

@@ -124,9 +124,7 @@ pub fn check_change_by_copy(site: usize, verb: &str, key: &str) -> Checked {
 
 /// Runs the command `tier resume`.
 pub async fn resume(site: Site, takes_over: bool, force: bool) -> Attempt {
-    let mut options = ResumeOptions::default();
-    (options.takes_over, options.force) = (takes_over, force);
-    tier::resume_with(&site.admin(), options).await?;
+    tier::resume(&site.admin(), ResumeOptions { takes_over, force }).await?;
     Ok(())
 }
 

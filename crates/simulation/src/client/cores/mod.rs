@@ -6,7 +6,7 @@ mod connections;
 mod consumer;
 mod producer;
 
-pub use connections::{ConnectionPool, PooledConnection};
+pub use connections::ConnectionPool;
 pub use consumer::{ConsumerPlan, ConsumerProgram, Membership};
 pub use producer::{ProducerProgram, ProgramPlan};
 
