@@ -1,12 +1,12 @@
-"""Three nodes of an earlier release get this program one by one, while confluent-kafka writes and reads.
+"""Three nodes of the last release get this program one by one, while confluent-kafka writes and reads. Then they raise their level.
 
-EARLIER_BROKER names the program of that release; choose its case with --run. Without it the round builds each release from the history.
+EARLIER_BROKER names the program of that release. Without it the round builds the release from the history.
 """
 import os
 import subprocess
 import threading
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,24 +14,29 @@ from unittest.mock import patch
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
-from brokers import CLI, Folder, kcat
+from brokers import CLI, Broker, Folder, kcat
+from folders import command_line
 from harness import PATIENCE_S, case, contains, equal, eventually, main, run
 from nodes import PORTS, member, settings_of
 from tiers import TIERED, directory_store, remote_ends
 
 AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
 PARTITIONS = 6
+# Release 0.1.4.
+LAST_RELEASE = "25ec8faf"
+# The level of headwater.version that a tiered topic needs, and the newest one.
+TIERED_LEVEL, NEWEST_LEVEL = 5, 8
 # The topic "wide" has enough partitions that most are idle at any time.
 WIDE_PARTITIONS = 300
 
 
-def earlier_broker(commit: str) -> Path:
+def earlier_broker() -> Path:
     if "EARLIER_BROKER" in os.environ:
         return Path(os.environ["EARLIER_BROKER"])
     root = Path(__file__).resolve().parents[2]
-    source = root / "target" / "interop" / commit
+    source = root / "target" / "interop" / LAST_RELEASE
     source.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-xC", source], input=subprocess.check_output(["git", "archive", commit], cwd=root), check=True)
+    subprocess.run(["tar", "-xC", source], input=subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=root), check=True)
     subprocess.run(["cargo", "build", "--locked", "--target-dir=target", "--bin=headwater-broker"], cwd=source, check=True)
     return source / "target" / "debug" / "headwater-broker"
 
@@ -106,16 +111,45 @@ def await_uploads(name: str) -> None:
     eventually(lambda: equal([now > old for now, old in zip(remote_ends(AT, name), before, strict=True)], [True] * PARTITIONS, "new uploads"))
 
 
-def upgrade_from(commit: str, has_tiers: bool = False) -> None:
+def level() -> int:
+    return next(one["level"] for one in command_line("-b", AT, "feature", "list")["features"] if one["name"] == "headwater.version")
+
+
+def cluster_settings() -> list[str]:
+    described = command_line("-b", AT, "config", "describe", "--cluster")
+    return [one["name"] for resource in described["resources"] for one in resource["configs"]]
+
+
+def set_raise_delay(delay_ms: int) -> None:
+    eventually(lambda: run([CLI, "-b", AT, "config", "alter", "--cluster", "--set", f"version.raise.delay.ms={delay_ms}"]))
+
+
+def demand_balancer_off() -> None:
+    """A cluster whose balancer has been on would pin a partition that an operator places."""
+    equal(command_line("-b", AT, "cluster", "balancer")["state"], "off")
+    run([CLI, "-b", AT, "topic", "create", "placed", "--assignment", "1:2:3"])
+    described = run([CLI, "-b", AT, "topic", "describe", "placed"])
+    assert "pinned" not in described.lower(), described
+
+
+@case
+def a_cluster_of_the_last_release_upgrades_node_by_node_under_load() -> None:
+    old_program = earlier_broker()
     with Folder() as folder, ExitStack() as running:
-        store = directory_store(Path(folder) / "store") if has_tiers else {}
-        settings = {node: settings_of(node) | store for node in PORTS}
-        with patch("brokers.BINARY", earlier_broker(commit)):
-            nodes = {node: running.enter_context(member(Path(folder), node, settings[node])) for node in PORTS}
+        common = directory_store(Path(folder) / "store") | {"confluent.balancer.enable": "false"}
+
+        def start(node: int) -> Broker:
+            return running.enter_context(member(Path(folder), node, settings_of(node) | common))
+
+        def start_old(node: int) -> Broker:
+            with patch("brokers.BINARY", old_program):
+                return start(node)
+
+        nodes = {node: start_old(node) for node in PORTS}
         for broker in nodes.values():
             broker.serving()
         create("plain")
-        create("paid", configs=TIERED if has_tiers else [])
+        create("paid", configs=TIERED)
         create("wide", WIDE_PARTITIONS, segment_ms=3_600_000)
         plain, wide, paid, read, read_wide = [], [], [], [], []
         stop_writing, stop_reading = threading.Event(), threading.Event()
@@ -133,22 +167,39 @@ def upgrade_from(commit: str, has_tiers: bool = False) -> None:
             goals += [(records, len(records) + 2 * WIDE_PARTITIONS) for records in [wide, read_wide]]
             eventually(lambda: equal([len(records) >= goal for records, goal in goals], [True] * len(goals),
                                      str([client.exception() for client in [*writers, *readers] if client.done()])))
-            if has_tiers:
-                await_uploads("paid")
+            await_uploads("paid")
 
-        wait_for_progress()
-        for node in PORTS:
-            eventually(lambda node=node: run([CLI, "-b", AT, "cluster", "health", "--before-stop", str(node)]))
+        def restart(node: int, start_program: Callable[[int], Broker]) -> None:
+            eventually(lambda: run([CLI, "-b", AT, "cluster", "health", "--before-stop", str(node)]))
             equal(nodes[node].stop(), 0)
             wait_for_progress()
-            nodes[node] = running.enter_context(member(Path(folder), node, settings[node])).serving()
+            nodes[node] = start_program(node).serving()
             eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
+
+        wait_for_progress()
+        set_raise_delay(-1)
+        for node in PORTS:
+            restart(node, start)
             # The new program leads partitions that the old one follows.
             eventually(lambda: run([CLI, "-b", AT, "partition", "elect", "--execute"]))
             create(f"after-{node}")
             for partition in range(PARTITIONS):
                 kcat(AT, "-P", "-t", f"after-{node}", "-p", str(partition), text_in=f"{partition}\n")
             wait_for_progress()
+            equal(level(), TIERED_LEVEL)
+
+        # The held level allows a downgrade, and a node of the old release holds it too.
+        contains(run([CLI, "-b", AT, "feature", "list"]), f"holds headwater.version at {TIERED_LEVEL}")
+        restart(3, start_old)
+        set_raise_delay(2_000)
+        eventually(lambda: contains("".join(broker.said() for broker in nodes.values()), "until this node is upgraded"))
+        wait_for_progress()
+        equal(level(), TIERED_LEVEL)
+        restart(3, start)
+        eventually(lambda: equal(level(), NEWEST_LEVEL))
+        wait_for_progress()
+        equal(cluster_settings(), ["version.raise.delay.ms"])
+        demand_balancer_off()
 
         stop_writing.set()
         for writer in writers:
@@ -161,32 +212,17 @@ def upgrade_from(commit: str, has_tiers: bool = False) -> None:
         demand_stored("wide", wide, WIDE_PARTITIONS)
         demand_stored("plain", plain)
         eventually(lambda: demand_stored("paid", paid))
-        if has_tiers:
-            run([CLI, "-b", AT, "tier", "verify"])
+        run([CLI, "-b", AT, "tier", "verify"])
         for node in PORTS:
             demand_stored(f"after-{node}", range(PARTITIONS))
-        # This refusal comes only after the check that every node supports the level of mirrors.
-        eventually(lambda: contains(run([CLI, "-b", AT, "mirror", "create", "m", "--source", AT], fails=True), "cannot mirror itself"))
         eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
         for broker in nodes.values():
             equal(broker.stop(), 0)
         for name, partitions in [("plain", PARTITIONS), ("wide", WIDE_PARTITIONS)]:
             demand_equal_replicas([broker.data for broker in nodes.values()], name, partitions)
-
-
-@case
-def a_cluster_of_0_1_1_upgrades_node_by_node_under_load() -> None:
-    upgrade_from("039070b3")
-
-
-@case
-def a_cluster_of_0_1_2_upgrades_node_by_node_under_load() -> None:
-    upgrade_from("c0e33b7e")
-
-
-@case
-def a_cluster_of_0_1_3_upgrades_node_by_node_under_load() -> None:
-    upgrade_from("b67b13b5", has_tiers=True)
+        refused = start_old(1)
+        assert refused.process.wait(PATIENCE_S) != 0
+        contains(refused.said(), f"the cluster's metadata is at headwater.version {NEWEST_LEVEL}")
 
 
 if __name__ == "__main__":
