@@ -1,23 +1,22 @@
 """A broker with ACLs. Its users come by SASL_SSL, and a super user by a plain listener."""
 from pathlib import Path
 
-from brokers import FIRST_PORT, Broker
-from folders import CLI
 from harness import run
+from processes import CLI, Broker, address_of
 
-SECURE = f"127.0.0.1:{FIRST_PORT + 2}"
+SECURE = address_of("secure")
 PASSWORD = "alice-secret"
 
 
-def closed_broker(folder: str, protocol: str = "SASL_SSL") -> Broker:
+def closed_broker(folder: Path, protocol: str = "SASL_SSL") -> Broker:
     """Starts the broker, also a second time. It knows the user alice, who has no rights at first."""
-    key, certificate, store = (Path(folder) / name for name in ("key.pem", "certificate.pem", "store.pem"))
+    key, certificate, store = (folder / name for name in ("key.pem", "certificate.pem", "store.pem"))
     if not store.exists():
         run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=broker",
              "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", "-keyout", key, "-out", certificate])
         store.write_text(key.read_text() + certificate.read_text())
     settings = [
-        f"listeners=PLAINTEXT://127.0.0.1:{FIRST_PORT},{protocol}://{SECURE}",
+        f"listeners=PLAINTEXT://{address_of('broker')},{protocol}://{SECURE}",
         "ssl.keystore.type=PEM",
         f"ssl.keystore.location={store}",
         "sasl.enabled.mechanisms=SCRAM-SHA-512",
@@ -25,18 +24,18 @@ def closed_broker(folder: str, protocol: str = "SASL_SSL") -> Broker:
         "super.users=User:ANONYMOUS",
         "group.initial.rebalance.delay.ms=0",
     ]
-    broker = Broker(folder, *[word for one in settings for word in ("--set", one)]).serving()
+    broker = Broker(folder, *settings).serving()
     try:
         run([CLI, "-b", broker.at, "user", "set", "alice", "--password-file", "-"], text_in=PASSWORD)
     except AssertionError:
-        broker.__exit__()
+        broker.kill()
         raise
     return broker
 
 
-def alice(folder: str) -> Path:
+def alice(folder: Path) -> Path:
     """Writes the settings of a Java client."""
-    file = Path(folder) / "alice.properties"
+    file = folder / "alice.properties"
     file.write_text(f"""\
 bootstrap.servers={SECURE}
 security.protocol=SASL_SSL

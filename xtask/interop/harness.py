@@ -10,19 +10,33 @@ import asyncio
 import os
 import subprocess
 import sys
+import tempfile
 import time
 import traceback
 import uuid
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TypeVar
 
 # Only a case that fails waits this long. On a busy machine a process may not run for seconds.
 PATIENCE_S = 60
+# The same for rounds with connectors. A restart of all servers takes minutes on a busy machine.
+LONG_PATIENCE_S = 420
+PAUSE_S = 0.1
+
+T = TypeVar("T")
+
+# It holds what several cases share, and `main` closes it.
+AT_END = ExitStack()
+SCRATCH = Path(AT_END.enter_context(tempfile.TemporaryDirectory(prefix="headwater-round-")))
 
 _cases = []
 
 
-def case(function):
+def case(function, name=None):
     """Registers a function, plain or async, as a case. It passes when it returns."""
-    _cases.append(function)
+    _cases.append((name or function.__name__, function))
     return function
 
 
@@ -54,10 +68,22 @@ def topic(prefix="interop"):
     return f"{prefix}-{uuid.uuid4().hex[:10]}"
 
 
+def numbers_in(text: str) -> list[int]:
+    """Reads a range such as `0..50`, or a list such as `7,12`."""
+    return list(range(*map(int, text.split("..")))) if ".." in text else [int(it) for it in text.split(",")]
+
+
 def equal(found, wanted, what=""):
     """Fails, showing both, when they differ."""
     if found != wanted:
         raise AssertionError(f"{what + ': ' if what else ''}found {found!r}, wanted {wanted!r}")
+
+
+def same_records(found, wanted, what):
+    """As `equal`, but shows only the first difference."""
+    for one, other in zip(found, wanted):
+        equal(one, other, what)
+    equal(len(found), len(wanted), f"the length of {what}")
 
 
 def contains(text, *parts):
@@ -76,28 +102,44 @@ def raises(kinds, function, *positional, **named):
     raise AssertionError(f"no error, but {result!r}")
 
 
-def eventually(check, seconds=PATIENCE_S):
-    """Repeats the check until it holds: Apache Kafka answers an admin call before its brokers know."""
+def say(text: str) -> None:
+    """Writes to the round's log."""
+    print(f"== {time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
+
+
+def eventually(check: Callable[[], T], seconds: float = PATIENCE_S, pause_s: float = PAUSE_S,
+               errors: tuple[type[Exception], ...] = (AssertionError,)) -> T:
+    """Repeats the check while it raises one of the errors. A costly check pauses longer, to leave the processor to the servers."""
     end = time.monotonic() + seconds
     while True:
+        began = time.thread_time()
         try:
             return check()
-        except AssertionError:
-            if time.monotonic() > end:
+        except errors:
+            left_s = end - time.monotonic()
+            if left_s < 0:
                 raise
-            time.sleep(0.1)
+        time.sleep(min(max(pause_s, 10 * (time.thread_time() - began)), left_s))
 
 
-async def eventually_async(check, seconds=PATIENCE_S):
+async def eventually_async(check):
     """The same for an async check."""
-    end = time.monotonic() + seconds
-    while True:
-        try:
-            return await check()
-        except AssertionError:
-            if time.monotonic() > end:
-                raise
-            await asyncio.sleep(0.1)
+    loop = asyncio.get_running_loop()
+    return await asyncio.to_thread(eventually, lambda: asyncio.run_coroutine_threadsafe(check(), loop).result(2 * PATIENCE_S))
+
+
+def reach(progress: Callable[[], int], goal: int, wait: Callable[[Callable[[], int]], int] = eventually) -> int:
+    """Waits as long as the progress grows, and gives the first value that has reached the goal. `wait` waits for one step."""
+    def grown() -> int:
+        now = progress()
+        assert now > reached, f"the progress stands at {now} of {goal}"
+        return now
+
+    reached = progress()
+    while reached < goal:
+        time.sleep(PAUSE_S / 2)
+        reached = wait(grown)
+    return reached
 
 
 def run(command, text_in=None, fails=False, timeout=60):
@@ -111,12 +153,12 @@ def run(command, text_in=None, fails=False, timeout=60):
     return done.stdout
 
 
-def main(at_end=lambda: None):
+def main():
     """Runs every case registered, one after the other, and then what cleans up."""
     bootstrap()
     counts = {"PASS": 0, "FAIL": 0, "SKIP": 0}
-    for function in _cases:
-        if _arguments.run not in function.__name__:
+    for name, function in _cases:
+        if _arguments.run not in name:
             continue
         began, note = time.monotonic(), ""
         try:
@@ -136,9 +178,9 @@ def main(at_end=lambda: None):
         counts[state] += 1
         seconds = time.monotonic() - began
         note = " ".join(note.split())[:600]
-        print(f"{function.__name__:48} {state:7} {seconds:7.2f}  {note}".rstrip(), flush=True)
+        print(f"{name:48} {state:7} {seconds:7.2f}  {note}".rstrip(), flush=True)
     print(f"{counts['PASS']} passed, {counts['FAIL']} failed, {counts['SKIP']} skipped", flush=True)
-    at_end()
+    AT_END.close()
     # A client's threads that will not end must not keep the round from ending.
     sys.stdout.flush()
     os._exit(1 if counts["FAIL"] or not counts["PASS"] else 0)

@@ -1,18 +1,16 @@
 """Runs Apache Kafka's own tools, from the folder that KAFKA_HOME names."""
 import json
 import os
-import tempfile
 from pathlib import Path
 
-from harness import bootstrap, run
+from harness import SCRATCH, bootstrap, run
 
 HOME = Path(os.environ["KAFKA_HOME"])
 
 
 # A hundred virtual machines are started here. Most of what that costs is the same classes loaded
 # and compiled again, so the first one leaves them for the others, and none optimises.
-SCRATCH = tempfile.TemporaryDirectory()
-CLASSES = Path(SCRATCH.name) / "classes.jsa"
+CLASSES = SCRATCH / "classes.jsa"
 
 
 def script(name):
@@ -33,7 +31,7 @@ def at(name, *words, **named):
 
 def reassignment(name, replicas):
     """The words that give kafka-reassign-partitions a plan. `replicas` has a list for each partition."""
-    plan = Path(SCRATCH.name) / "plan.json"
+    plan = SCRATCH / "plan.json"
     moves = [{"topic": name, "partition": partition, "replicas": ids} for partition, ids in enumerate(replicas)]
     plan.write_text(json.dumps({"version": 1, "partitions": moves}))
     return ["--reassignment-json-file", str(plan)]

@@ -1,17 +1,13 @@
 """A mirror of Apache Kafka, which a round drives with our command line."""
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
-from types import SimpleNamespace
+from contextlib import contextmanager
 from typing import Any, Self
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from brokers import Broker, Folder
-from folders import CLI, Kafka, command_line
-from harness import PATIENCE_S, equal, eventually, run
-from under_fire import say
+from harness import PATIENCE_S, equal, eventually, run, say
+from processes import CLI, Broker, Kafka, command_line, temporary_folder
 
 NAME = "old"
 GROUPS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
@@ -61,11 +57,8 @@ def create_topic(at: str, name: str, partitions: int, **options: Any) -> None:
 
 
 @contextmanager
-def kafka_and_broker(*words: str) -> Iterator[tuple[SimpleNamespace, SimpleNamespace]]:
-    """Gives Apache Kafka, started with these words, and one broker of ours, as the helpers in `systems` take them."""
-    settings = [word for setting in GROUPS for word in ("--set", setting)]
-    with (Folder() as folder, Broker(folder, *settings).serving() as broker,
-          Kafka(Path(folder) / "kafka", *words) as kafka, ExitStack() as at_end):
-        at_end.callback(lambda: say(f"our broker's log\n{broker.said()}"))
-        yield (SimpleNamespace(folder=Path(folder), at_end=at_end, at=kafka.at, kafka=kafka),
-               SimpleNamespace(folder=Path(folder), at_end=at_end, at=broker.at, process=broker.process))
+def kafka_and_broker(*words: str) -> Iterator[tuple[Kafka, Broker]]:
+    """Gives Apache Kafka, started with these words, and one broker of ours."""
+    with temporary_folder() as folder, Broker(folder, *GROUPS).serving() as broker, Kafka(folder / "kafka", *words) as kafka:
+        broker.at_end.callback(lambda: say(f"our broker's log\n{broker.said()}"))
+        yield kafka, broker

@@ -3,14 +3,14 @@ import os
 import signal
 from pathlib import Path
 
-from brokers import Folder, kcat
+from brokers import kcat
 from closed import PASSWORD, SECURE, acl, closed_broker
-from folders import KAFKA, command_line
 from harness import case, contains, equal, main, run
-from java_tools import SCRATCH, tool
+from java_tools import tool
+from processes import KAFKA, command_line, temporary_folder
 
 
-def write_as_alice(folder: str, fails: bool = False) -> str:
+def write_as_alice(folder: Path, fails: bool = False) -> str:
     settings = ["security.protocol=SASL_SSL", f"ssl.ca.location={folder}/certificate.pem", "sasl.mechanism=SCRAM-SHA-512",
                 "sasl.username=alice", f"sasl.password={PASSWORD}"]
     return kcat(SECURE, *[word for one in settings for word in ("-X", one)], "-P", "-t", "orders", text_in="one\n", fails=fails)
@@ -21,7 +21,7 @@ def kafka_acls_grants_and_revokes_across_a_kill() -> None:
     def kafka_acls(line: str) -> str:
         return tool("kafka-acls", "--bootstrap-server", broker.at, *line.split())
 
-    with Folder() as folder:
+    with temporary_folder() as folder:
         with closed_broker(folder) as broker:
             command_line("-b", broker.at, "topic", "create", "orders")
             contains(write_as_alice(folder, fails=True), "Topic authorization failed")
@@ -45,7 +45,7 @@ def the_command_line_adds_explains_and_removes() -> None:
     def listed(*words: str) -> list[str]:
         return [f"{row['operation']} {row['name']}" for row in command_line("-b", broker.at, "acl", "list", *words)["acls"]]
 
-    with Folder() as folder, closed_broker(folder) as broker:
+    with temporary_folder() as folder, closed_broker(folder) as broker:
         equal(acl(broker, "explain User:alice write topic orders", fails=True), "no: the resource has no ACL\n")
         equal(acl(broker, "explain User:ANONYMOUS alter cluster"), "yes: super.users names the principal\n")
         acl(broker, "add User:alice read,write topic ord --prefix")
@@ -68,12 +68,12 @@ def the_command_line_adds_explains_and_removes() -> None:
 
 @case
 def franz_go_logs_in_with_scram() -> None:
-    with Folder() as folder, closed_broker(folder, "SASL_PLAINTEXT") as broker:
+    with temporary_folder() as folder, closed_broker(folder, "SASL_PLAINTEXT") as broker:
         acl(broker, "add User:alice read,write topic *")
         os.environ.update(KGO_TEST_SCRAM=f"alice:{PASSWORD}:512", KGO_TEST_SCRAM_SEEDS=SECURE)
-        suite = [Path(KAFKA).with_name("kgo-suite"), "run", "--bootstrap", broker.at, "--set", "auth", "--log", folder]
+        suite = [KAFKA.with_name("kgo-suite"), "run", "--bootstrap", broker.at, "--set", "auth", "--log", folder]
         contains(run(suite, timeout=400), "2 passed, 0 failed, 0 skipped")
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

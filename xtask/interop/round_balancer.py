@@ -3,7 +3,6 @@
 The only commands are starts, stops and one drain. librdkafka and the sizes of the segment files judge the result.
 Lines that begin with "figure" are measurements, which need an optimised broker and an idle machine.
 """
-import os
 import random
 import subprocess
 import threading
@@ -11,27 +10,15 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from pathlib import Path
-from typing import Any
 
-from confluent_kafka import (
-    OFFSET_BEGINNING,
-    Consumer,
-    KafkaError,
-    KafkaException,
-    Producer,
-    TopicPartition,
-)
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
-from brokers import FIRST_PORT, Broker, Folder, clean_environment
-from folders import command_line
-from harness import PATIENCE_S, case, equal, eventually, main
-from tiers import AT_END, Prefix, create_tiered, partitions
-from under_fire import say
+from consumers import read_to_end
+from harness import PATIENCE_S, case, equal, eventually, main, say
+from processes import CLI, VOTERS, Cluster, Settings, clean_environment, command_line, node_address
+from tiers import Prefix, create_tiered, partitions
 
-VOTERS = (1, 2, 3)
 PARTITIONS = 36
 BACKLOG_RECORDS, RECORD_BYTES = 60_000, 10_000
 WRITE_MAX_S = 5
@@ -43,31 +30,19 @@ SETTINGS = {"balancer.interval.ms": 1_000, "confluent.balancer.heal.broker.failu
 Key = tuple[str, int]
 
 
-class Cluster(ExitStack):
-    """Brokers in three racks, of which the first three vote."""
+def rack_and_roles(node: int) -> Settings:
+    return {"broker.rack": f"rack-{node % 3}", "process.roles": "broker,controller" if node in VOTERS else "broker"}
 
-    def __init__(self, settings: dict[str, Any]) -> None:
-        super().__init__()
-        self.folder, self.settings = Path(self.enter_context(Folder())), SETTINGS | settings
-        self.nodes: dict[int, Broker] = {}
-        self.at = ",".join(f"127.0.0.1:{FIRST_PORT + 2 * node}" for node in VOTERS)
-        self.client = {"bootstrap.servers": self.at, "log_level": 0}
+
+class RackedCluster(Cluster):
+    """Brokers in three racks, and the judgement of their placement."""
+
+    def __init__(self, *settings: Settings) -> None:
+        super().__init__(SETTINGS, *settings, own=rack_and_roles)
+        self.client = {"bootstrap.servers": ",".join(map(node_address, VOTERS)), "log_level": 0}
         self.admin = AdminClient(self.client)
         # Each replica that the metadata has shown so far.
         self.seen: set[tuple[Key, int]] = set()
-
-    def start(self, nodes: Iterable[int]) -> None:
-        controllers = ",".join(f"127.0.0.1:{FIRST_PORT + 2 * node + 1}" for node in VOTERS)
-        for node in nodes:
-            port, votes, home = FIRST_PORT + 2 * node, node in VOTERS, self.folder / str(node)
-            own = {"node.id": node, "process.roles": "broker" + ",controller" * votes, "broker.rack": f"rack-{node % 3}",
-                   "controller.quorum.bootstrap.servers": controllers, "controller.listener.names": "CONTROLLER",
-                   "listeners": f"PLAINTEXT://127.0.0.1:{port}" + f",CONTROLLER://127.0.0.1:{port + 1}" * votes}
-            home.mkdir()
-            words = [f"--set={key}={value}" for key, value in (own | self.settings).items()]
-            self.nodes[node] = self.enter_context(Broker(home, *words, port=port))
-        for broker in self.nodes.values():
-            broker.serving()
 
     def placement(self) -> dict[Key, set[int]]:
         """Fails unless each partition has one in-sync replica in each rack, and no other."""
@@ -96,7 +71,7 @@ class Cluster(ExitStack):
         return since
 
     def size(self, node: int, key: Key) -> int:
-        return sum(it.stat().st_size for it in self.nodes[node].data.glob(f"{key[0]}-{key[1]}/*.log"))
+        return sum(it.stat().st_size for it in self.running[node].data.glob(f"{key[0]}-{key[1]}/*.log"))
 
     def fill(self, topic: str) -> None:
         """The largest partition gets three times the bytes of the smallest."""
@@ -109,20 +84,9 @@ class Cluster(ExitStack):
 
     def keys(self, topic: str) -> list[list[int]]:
         """The committed keys of each partition."""
-        reader = Consumer(self.client | {"group.id": "judge", "enable.auto.commit": False, "enable.partition.eof": True, "check.crcs": True,
-                                         "isolation.level": "read_committed", "fetch.queue.backoff.ms": 10})
-        left = set(range(PARTITIONS))
-        keys: list[list[int]] = [[] for _ in left]
-        reader.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in left])
-        while left:
-            message = reader.poll(PATIENCE_S)
-            assert message is not None, f"no records of {topic} arrive"
-            if error := message.error():
-                equal(error.code(), KafkaError._PARTITION_EOF, f"an error of {topic}")
-                left.discard(message.partition())
-            else:
-                keys[message.partition()].append(int(message.key()))
-        reader.close()
+        keys: list[list[int]] = [[] for _ in range(PARTITIONS)]
+        for message in read_to_end(self.at, topic, PARTITIONS):
+            keys[message.partition()].append(int(message.key()))
         return keys
 
     def check_backlog(self, topic: str) -> None:
@@ -133,7 +97,7 @@ class Cluster(ExitStack):
 class Load:
     """Writes transactions to `orders`, and aborts every fifth. Any error fails the case."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RackedCluster) -> None:
         self.producer = Producer(cluster.client | {"transactional.id": "orders", "linger.ms": 0})
         self.producer.init_transactions(PATIENCE_S)
         self.producer.list_topics("orders", PATIENCE_S)
@@ -169,15 +133,15 @@ def uses(nodes: Iterable[int]) -> Callable[[dict[Key, set[int]]], None]:
     return lambda placement: equal(set().union(*placement.values()), wanted, "the brokers with replicas")
 
 
-def grow(cluster: Cluster, load: Load) -> None:
+def grow(cluster: RackedCluster, load: Load) -> None:
     quiet = cluster.settle(uses(VOTERS))
     began, before = time.monotonic(), set(cluster.seen)
     sizes = {key: cluster.size(1, key) for key in cluster.placement()}
     say(f"figure: without moves, {load.latency(quiet, began)}")
-    cluster.start(range(4, 10))
-    ended = cluster.settle(uses(cluster.nodes))
+    cluster.launch(*range(4, 10))
+    ended = cluster.settle(uses(cluster.running))
     placement = cluster.placement()
-    held = [sum(cluster.size(node, key) for key, nodes in placement.items() if node in nodes) for node in cluster.nodes]
+    held = [sum(cluster.size(node, key) for key, nodes in placement.items() if node in nodes) for node in cluster.running]
     spread = max(abs(it * len(held) / sum(held) - 1) for it in held)
     # The six new brokers need two of the three copies.
     copied = sum(sizes.get(key, 0) for key, _ in cluster.seen - before) / (2 * sum(sizes.values()))
@@ -186,32 +150,32 @@ def grow(cluster: Cluster, load: Load) -> None:
     assert spread <= 0.1 and copied <= 1.2, f"the brokers hold {held} bytes, and have copied {copied} times the necessary ones"
 
 
-def lose(cluster: Cluster, load: Load, node: int) -> None:
+def lose(cluster: RackedCluster, load: Load, node: int) -> None:
     began = time.monotonic()
-    cluster.nodes.pop(node).process.kill()
-    ended = cluster.settle(uses(cluster.nodes))
+    cluster.kill(node)
+    ended = cluster.settle(uses(cluster.running))
     say(f"figure: all replicas are back {ended - began:.0f} s after the kill; {load.latency(began, ended)}")
 
 
-def shrink(cluster: Cluster, load: Load) -> None:
+def shrink(cluster: RackedCluster, load: Load) -> None:
     began = time.monotonic()
-    command = ["timeout", str(SETTLE_MAX_S), os.environ["HEADWATER_CLI"], "-b", cluster.at, "cluster", "drain", *map(str, range(4, 10)), "--remove", "--execute"]
+    command = ["timeout", str(SETTLE_MAX_S), CLI, "-b", cluster.at, "cluster", "drain", *map(str, range(4, 10)), "--remove", "--execute"]
     drain = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=clean_environment())
-    cluster.callback(drain.terminate)
+    cluster.at_end.callback(drain.terminate)
     for line in drain.stdout or []:
         say(line.rstrip())
         if "Stop broker" in line:
-            for node in cluster.nodes.keys() - VOTERS:
-                equal(cluster.nodes.pop(node).stop(verify=False), 0, f"the exit code of broker {node}")
-    equal((drain.wait(), sorted(cluster.nodes)), (0, list(VOTERS)), "the drain's exit code, and the running brokers")
+            for node in cluster.running.keys() - VOTERS:
+                cluster.stop(node, verify=False)
+    equal((drain.wait(), sorted(cluster.running)), (0, list(VOTERS)), "the drain's exit code, and the running brokers")
     ended = cluster.settle(uses(VOTERS))
     say(f"figure: the drain took {ended - began:.0f} s; {load.latency(began, ended)}")
 
 
 @case
 def a_cluster_grows_heals_and_shrinks() -> None:
-    with Cluster({}) as cluster:
-        cluster.start(VOTERS)
+    with RackedCluster() as cluster:
+        cluster.launch(*VOTERS)
         command_line("-b", cluster.at, "topic", "create", "orders", "backlog", "-p", PARTITIONS)
         cluster.fill("backlog")
         load = Load(cluster)
@@ -236,13 +200,13 @@ def a_new_broker_gets_its_share_of_a_tiered_topic() -> None:
         counts = Counter(node for (topic, _), nodes in placement.items() if topic == "clicks" for node in nodes)
         assert abs(counts[4] - counts[1]) <= PARTITIONS // 9, f"the replicas of each broker: {counts}"
 
-    with Cluster(Prefix().settings()) as cluster:
-        cluster.start(VOTERS)
+    with RackedCluster(Prefix().settings()) as cluster:
+        cluster.launch(*VOTERS)
         create_tiered(cluster.at, "clicks", PARTITIONS, f"segment.bytes={2 << 20}")
         cluster.fill("clicks")
         eventually(lambda: equal({it["pending_bytes"] for it in partitions(cluster.at, "clicks")}, {0}, "bytes to upload"), SETTLE_MAX_S)
         began = time.monotonic()
-        cluster.start([4])
+        cluster.launch(4)
         took = cluster.settle(has_share) - began
         copied, share = sum(cluster.size(4, ("clicks", index)) for index in range(PARTITIONS)), BACKLOG_RECORDS * RECORD_BYTES / 2
         say(f"figure: the new broker has its share after {took:.0f} s, and has copied {copied / 1e6:.0f} of {share / 1e6:.0f} MB")
@@ -251,4 +215,4 @@ def a_new_broker_gets_its_share_of_a_tiered_topic() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

@@ -6,7 +6,7 @@ import threading
 from contextlib import contextmanager
 
 from harness import bootstrap, case, contains, equal, eventually, main, run, topic
-from java_tools import SCRATCH, at, reassignment
+from java_tools import at, reassignment
 
 KCAT = ["kcat", "-b", bootstrap(), "-X", "broker.address.family=v4"]
 PATIENCE_S = 120
@@ -95,4 +95,4 @@ def a_throttled_move_is_listed_and_cancelled():
     wait_for(name, 1, [1])
 
 
-main(SCRATCH.cleanup)
+main()

@@ -4,19 +4,17 @@ import json
 import os
 import re
 import shutil
-import time
-from pathlib import Path
 
 from confluent_kafka import Producer
 
-from brokers import Broker, Folder, kcat
-from folders import CLI, Kafka, command_line, dump_log, load, records
-from harness import case, equal, main, run, topic
+from brokers import kcat
+from folders import dump_log, load, records
+from harness import case, equal, eventually, main, run, topic
+from processes import CLI, Broker, Kafka, command_line, temporary_folder
 
 # Small segments that are compacted at once.
 EAGER = ["log.segment.bytes=1048576", "log.cleaner.backoff.ms=200", "log.cleaner.min.cleanable.ratio=0.01",
          "log.cleanup.policy=compact"]
-SETTINGS = [word for setting in EAGER for word in ("--set", setting)]
 IDEMPOTENT = ["-X", "enable.idempotence=true"]
 # The last segment is not compacted.
 LEFT_MAX = 4000
@@ -30,13 +28,12 @@ def newest(lines):
 
 def compacted(at, name, written):
     """Waits until little more than the last segment is left, and sees to it that they are the right ones."""
-    end = time.monotonic() + 60
-    while True:
+    def few():
         found = records(at, name, 0)
-        if len(found) <= LEFT_MAX:
-            break
-        assert time.monotonic() < end, f"{len(found)} of {len(written)} records are left after a minute"
-        time.sleep(0.2)
+        assert len(found) <= LEFT_MAX, f"{len(found)} of {len(written)} records are left after a minute"
+        return found
+
+    found = eventually(few)
     lost = newest(written) - set(found)
     assert not lost, f"{len(lost)} newest records are gone, one is {min(lost)[:80]}"
     invented = set(found) - set(written)
@@ -88,9 +85,9 @@ def sound(partition):
 
 @case
 def what_we_have_compacted_kafka_reads_and_compacts_further():
-    with Folder() as folder:
-        name, folder = topic(), Path(folder)
-        with Broker(folder, *SETTINGS).serving() as broker:
+    with temporary_folder() as folder:
+        name = topic()
+        with Broker(folder, *EAGER).serving() as broker:
             bury(broker.at, name)
             written = fill(broker.at, name, 0, *IDEMPOTENT)
             left = compacted(broker.at, name, written)
@@ -127,8 +124,8 @@ def what_we_have_compacted_kafka_reads_and_compacts_further():
 
 @case
 def what_kafka_has_compacted_we_take_over_and_compact_further():
-    with Folder() as folder:
-        name, folder = topic(), Path(folder)
+    with temporary_folder() as folder:
+        name = topic()
         with Kafka(folder / "kafka", *EAGER) as kafka:
             bury(kafka.at, name)
             transact(kafka.at, name)
@@ -140,7 +137,7 @@ def what_kafka_has_compacted_we_take_over_and_compact_further():
         adopted = command_line("log", "adopt", folder / "kafka" / "data-1", "--data", folder / "data", "--topic", name,
                                "--config", "cleanup.policy=compact", "--execute")["topics"]
         equal([(one["adopted"], one["refused"]) for one in adopted], [(True, [])])
-        with Broker(folder, *SETTINGS).serving() as broker:
+        with Broker(folder, *EAGER).serving() as broker:
             found = records(broker.at, name, 0)
             equal(newest(found), newest(left))
             equal(set(found) <= set(left), True, "records that we read and Kafka does not")

@@ -1,15 +1,12 @@
 """Kafka Connect copies a growing file exactly once while its worker and a node are killed."""
-import http.client
-import json
 
-from brokers import FIRST_PORT
-from harness import PATIENCE_S, case, main
-from java_tools import SCRATCH, script
+from harness import case, main
+from java_tools import script
+from processes import port_of, send, write_properties
 from systems import Input, System, committed, new_topic
 from under_fire import three_nodes
 
-# No node has this port.
-REST_PORT = FIRST_PORT
+REST_PORT = port_of("worker")
 
 
 def worker_settings(cluster):
@@ -20,21 +17,7 @@ def worker_settings(cluster):
                 "plugin.discovery": "service_load",
                 # By default the task of a killed worker waits five minutes for that worker.
                 "scheduled.rebalance.max.delay.ms": 0}
-    file = cluster.folder / "worker.properties"
-    file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-    return file
-
-
-def put_connector(settings):
-    connection = http.client.HTTPConnection("127.0.0.1", REST_PORT, timeout=PATIENCE_S)
-    try:
-        connection.request("PUT", "/connectors/lines/config", json.dumps(settings), {"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        assert answer.status in (200, 201), answer.read()
-    except OSError as error:
-        raise AssertionError(f"the worker does not answer: {error}") from error
-    finally:
-        connection.close()
+    return write_properties(cluster.folder / "worker.properties", settings)
 
 
 @case
@@ -44,7 +27,7 @@ def a_file_source_survives_kills():
         lines = cluster.at_end.enter_context(file.open("w"))
         source = Input(cluster, lambda number: print(number, file=lines, flush=True))
         worker = System(cluster, [script("connect-distributed"), worker_settings(cluster)], lambda: committed(cluster, name))
-        worker.wait_until(lambda: put_connector({
+        worker.wait_until(lambda: send(REST_PORT, "PUT /connectors/lines/config", {
             "connector.class": "FileStreamSource", "file": str(file), "topic": name, "exactly.once.support": "required",
             "transaction.boundary": "interval", "transaction.boundary.interval.ms": "2000"}))
         worker.wait_for_progress()
@@ -57,4 +40,4 @@ def a_file_source_survives_kills():
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

@@ -13,7 +13,6 @@ import argparse
 import itertools
 import shlex
 import statistics
-import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -22,10 +21,11 @@ from pathlib import Path
 
 from confluent_kafka import KafkaException, TopicPartition
 
-from connectors.process import PATIENCE_S, Broker, Server, Worker
 from connectors.sinks import ROW, S3, OpenSearch, PostgresCopy, Sink
 from connectors.sources import SOURCES, Change, MySql, Postgres, Source
-from connectors.topics import consumer
+from consumers import consumer
+from harness import LONG_PATIENCE_S, reach
+from processes import QUICK_GROUPS, Platform, Server, Worker, start_ports_at, temporary_folder
 
 PARTS = ["sources", "sinks", "transaction", "dead-sink", "latency"]
 SINKS = [PostgresCopy, S3, OpenSearch]
@@ -55,15 +55,15 @@ def arguments() -> argparse.Namespace:
 class Bench:
     def __init__(self, options: argparse.Namespace, at_end: ExitStack) -> None:
         self.options, self.names = options, (f"t{number}" for number in itertools.count())
-        self.folder = Path(at_end.enter_context(tempfile.TemporaryDirectory(prefix="headwater-costs-")))
-        self.broker = at_end.enter_context(Broker(options.platform, self.folder, options.port)).listening()
-        self.probe = consumer(self.broker)
+        self.folder = at_end.enter_context(temporary_folder())
+        self.broker = at_end.enter_context(Platform(self.folder, QUICK_GROUPS, program=[options.platform])).serving()
+        self.probe = consumer(self.broker.at)
         at_end.callback(self.probe.close)
         self.java = self.start(shlex.split(options.java), JAVA, at_end) if options.java else None
         self.runs = ["first", "warm"] if self.java else ["ours"]
 
     def start(self, command: list[str], settings: dict[str, object], at_end: ExitStack) -> Worker:
-        worker = at_end.enter_context(Worker(command, self.broker, self.options.port + 20, next(self.names), settings))
+        worker = at_end.enter_context(Worker(self.broker, next(self.names), settings, command=command))
         worker.call("GET /health")
         return worker
 
@@ -103,36 +103,26 @@ class Bench:
         worker.put(name, {**settings, "topics": source.topic})
         return name
 
-    def wait(self, worker: Worker, reached, count: int) -> None:
-        """Waits until `reached` gives the count. It asks the worker only if the work stalls, because a request costs time too."""
-        seen, moved = -1, time.monotonic()
-        while (now := reached()) < count:
-            if now != seen:
-                seen, moved = now, time.monotonic()
-            worker.must_live()
-            assert time.monotonic() < moved + PATIENCE_S, f"only {now} of {count} records: {worker.tasks()}"
-            time.sleep(0.05)
-
     def written(self, worker: Worker, source: Source, count: int) -> None:
         def end() -> int:
             try:
-                return self.probe.get_watermark_offsets(TopicPartition(source.topic, 0), timeout=PATIENCE_S)[1]
+                return self.probe.get_watermark_offsets(TopicPartition(source.topic, 0), timeout=LONG_PATIENCE_S)[1]
             except KafkaException:
                 return 0
 
-        self.wait(worker, lambda: source.topic in self.probe.list_topics(timeout=PATIENCE_S).topics, 1)
-        self.wait(worker, end, count)
+        reach(lambda: source.topic in self.probe.list_topics(timeout=LONG_PATIENCE_S).topics, 1, worker.wait_until)
+        reach(end, count, worker.wait_until)
 
     def committed(self, worker: Worker, name: str, source: Source, count: int) -> None:
-        group = consumer(self.broker, f"connect-{name}")
-        self.wait(worker, lambda: group.committed([TopicPartition(source.topic, 0)], PATIENCE_S)[0].offset, count)
+        group = consumer(self.broker.at, f"connect-{name}")
+        reach(lambda: group.committed([TopicPartition(source.topic, 0)], LONG_PATIENCE_S)[0].offset, count, worker.wait_until)
         group.close()
 
     @contextmanager
     def measured(self, worker: Worker, what: str) -> Iterator[None]:
         cpu_s, began = worker.cpu_s(), time.monotonic()
         yield
-        print(f"{what:58} {worker.cpu_s() - cpu_s:7.2f} CPU s {time.monotonic() - began:6.1f} s {worker.peak_mb():6.0f} MB at most", flush=True)
+        print(f"{what:58} {worker.cpu_s() - cpu_s:7.2f} CPU s {time.monotonic() - began:6.1f} s {worker.memory_mb():6.0f} MB at most", flush=True)
 
     @contextmanager
     def streaming(self, source: Source, settings: dict[str, object]) -> Iterator[Worker]:
@@ -152,7 +142,7 @@ class Bench:
             filled = pool.submit(source.fill, range(1, rows + 1))
             for quarter in range(1, 5):
                 self.written(worker, source, 2 + rows * quarter // 4)
-                peaks.append(f"{worker.peak_mb():.0f}")
+                peaks.append(f"{worker.memory_mb():.0f}")
             filled.result()
         return f"  MB at most after each quarter: {', '.join(peaks)}"
 
@@ -215,7 +205,7 @@ class Bench:
                         print(f"{kind.SERVER} source, {run}: {self.delays(source)}", flush=True)
 
     def delays(self, source: Source) -> str:
-        count, reader = self.options.seconds * CHANGES_A_SECOND, consumer(self.broker)
+        count, reader = self.options.seconds * CHANGES_A_SECOND, consumer(self.broker.at)
 
         def write() -> list[float]:
             """One commit takes all changes that are due, so a slow disk does not lower the rate."""
@@ -228,7 +218,7 @@ class Bench:
             return times
 
         def arrival() -> float:
-            message = reader.poll(PATIENCE_S)
+            message = reader.poll(LONG_PATIENCE_S)
             assert message is not None and not message.error(), f"no record has come: {message and message.error()}"
             return time.monotonic()
 
@@ -245,6 +235,7 @@ class Bench:
 
 if __name__ == "__main__":
     chosen = arguments()
+    start_ports_at(chosen.port)
     with ExitStack() as stack:
         bench = Bench(chosen, stack)
         for part in chosen.parts.split(","):

@@ -13,23 +13,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cache
-from pathlib import Path
 
-from brokers import FIRST_PORT, Folder
-from connectors.process import (
-    PATIENCE_S,
-    QUICK_WORKER,
-    Broker,
-    Program,
-    Server,
-    Worker,
-    say,
-    until,
-)
 from connectors.sinks import SINKS, Copy, Journal, PostgresCopy, PostgresJournal
 from connectors.sources import OUTAGES, SOURCES, Change, Source
-from connectors.topics import TOMBSTONE, Topic, consumer
-from harness import case, main
+from connectors.topics import TOMBSTONE, Topic
+from consumers import consumer
+from harness import AT_END, LONG_PATIENCE_S, case, equal, eventually, main, say
+from processes import QUICK_GROUPS, QUICK_WORKER, Platform, Program, Server, Watch, Worker, temporary_folder
 
 SEED = os.environ.get("SEED")
 SYSTEMS = os.environ.get("SYSTEMS", "").split(",") if "SYSTEMS" in os.environ else {kind.SERVER for kind in SOURCES + SINKS}
@@ -38,9 +28,7 @@ ROWS, LARGE = (20_000, 3_000) if SEED else (100, 60)
 RANDOM_BLOWS = 20
 # The transactions around each blow, and the pause between two.
 BURST, PAUSE_S = 8, 0.2
-# The status of a task that was fenced may say FAILED until its successor writes a new one.
 FAILED_S = 90
-AT_END = ExitStack()
 
 
 class Broken(Exception):
@@ -73,7 +61,7 @@ def servers() -> dict[str, Server]:
 class Table:
     """Changes a source's rows, and checks its topic. No id is used again, and each change has a higher version."""
 
-    def __init__(self, source: Source, broker: Broker) -> None:
+    def __init__(self, source: Source, broker: Platform) -> None:
         self.source, self.topic = source, Topic(broker, source.topic)
         self.chance = random.Random(f"{SEED} {source.name}")
         self.numbers = itertools.count(ROWS + 1)
@@ -93,7 +81,7 @@ class Table:
         try:
             self.source.apply(changes)
         except OUTAGES:
-            self.rows = until(self.reload)
+            self.rows = eventually(self.reload, LONG_PATIENCE_S)
             return
         for before, after, version in changes:
             self.rows.pop(before, None)
@@ -139,19 +127,19 @@ class Pipelines:
     """A broker, two workers, and all connectors."""
 
     def __init__(self, at_end: ExitStack, is_exactly_once: bool) -> None:
-        self.is_exactly_once, self.failed_since = is_exactly_once, None
-        platform, run = os.environ["HEADWATER_PLATFORM"], "once" if is_exactly_once else "plain"
-        folder = Path(at_end.enter_context(Folder()))
-        self.broker = at_end.enter_context(Broker(platform, folder, FIRST_PORT)).listening()
+        self.is_exactly_once = is_exactly_once
+        run = "once" if is_exactly_once else "plain"
+        folder = at_end.enter_context(temporary_folder())
+        self.broker = at_end.enter_context(Platform(folder, QUICK_GROUPS)).serving()
         self.tables = [Table(kind(servers()[kind.SERVER], run), self.broker) for kind in SOURCES if kind.SERVER in SYSTEMS]
         # A sink does the same in both cases, so the short form spares the costly ones in the first.
         kinds = SINKS if SEED or is_exactly_once else [PostgresCopy, PostgresJournal]
         self.sinks = [kind(servers()[kind.SERVER], folder) for kind in kinds if kind.SERVER in SYSTEMS]
         for table in self.tables:
-            at_end.callback(table.topic.consumer.close)
+            at_end.callback(table.topic.records.consumer.close)
         settings = {**QUICK_WORKER, "exactly.once.source.support": "enabled" if is_exactly_once else "disabled"}
-        self.workers = [at_end.enter_context(Worker([platform, "connect"], self.broker, FIRST_PORT + 20 + number, run, settings))
-                        for number in range(2)]
+        self.workers = [at_end.enter_context(Worker(self.broker, run, settings, name=f"worker {number}")) for number in range(2)]
+        self.watch = Watch(self.workers, self.broker, failed_s=FAILED_S)
         self.run = run
 
     def add_source(self, source: Source) -> None:
@@ -165,11 +153,9 @@ class Pipelines:
 
     def cut_snapshot(self, source: Source) -> None:
         """Kills both workers as soon as the snapshot has written a record."""
-        probe = consumer(self.broker)
-        end = time.monotonic() + PATIENCE_S
-        while source.topic not in probe.list_topics(timeout=PATIENCE_S).topics:
-            assert time.monotonic() < end, f"there is no topic {source.topic}"
-            time.sleep(0.02)
+        probe = consumer(self.broker.at)
+        eventually(lambda: equal(source.topic in probe.list_topics(timeout=LONG_PATIENCE_S).topics, True, f"whether {source.topic} exists"),
+                   LONG_PATIENCE_S, pause_s=0.02)
         probe.close()
         time.sleep(random.Random(f"{SEED} {source.name}").uniform(0.1, 0.6))
         self.kill(self.workers)
@@ -194,9 +180,9 @@ class Pipelines:
     def settle(self) -> None:
         """Writes once more, so that each task must have recovered, and waits until all is equal."""
         for table in self.tables:
-            table.rows = until(table.reload)
+            table.rows = eventually(table.reload, LONG_PATIENCE_S)
             table.transaction(30)
-            table.rows = until(table.reload)
+            table.rows = eventually(table.reload, LONG_PATIENCE_S)
         for table in self.tables:
             self.wait(table.check, self.is_exactly_once)
         for sink, table in itertools.product(self.sinks, self.tables):
@@ -213,31 +199,11 @@ class Pipelines:
         same(set(records), {it[:len(records[0])] for it in table.topic.read() if it.op != TOMBSTONE}, what)
 
     def wait(self, check, *arguments) -> None:
-        def attempt() -> None:
-            try:
-                check(*arguments)
-            except AssertionError as error:
-                if time.monotonic() > looked[-1] + 10:
-                    looked.append(time.monotonic())
-                    say(f"waiting, because {error}")
-                    self.watch()
-                raise
-
-        looked = [time.monotonic()]
         try:
-            until(attempt)
+            self.watch.wait_until(lambda: check(*arguments))
         except (AssertionError, Broken) as error:
             say(f"{error}\nthe statuses: {self.workers[0].call('GET /connectors?expand=status')}")
             raise
-
-    def watch(self) -> None:
-        """Ends the wait early if a process or a task has given up."""
-        for program in [self.broker, *self.workers]:
-            program.must_live()
-        failed = [it for it in self.workers[0].tasks() if it["state"] == "FAILED"]
-        self.failed_since = (self.failed_since or time.monotonic()) if failed else None
-        if failed and time.monotonic() > self.failed_since + FAILED_S:
-            raise Broken(f"tasks have failed: {failed}")
 
     def blows(self) -> list[list[list[Server | Program]]]:
         """The lists of victims between two checks."""
@@ -284,4 +250,4 @@ def no_change_comes_twice_with_sources_exactly_once() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

@@ -11,73 +11,51 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
-from brokers import FIRST_PORT, clean_environment
-from connectors.process import QUICK_WORKER, Program, say, send, until
-from harness import PATIENCE_S, case, equal, main, run
+from harness import LONG_PATIENCE_S, case, equal, eventually, main, run, say
 from lake.readers import Lake, PyIceberg
-from sites import (
-    CLI,
-    ORDER,
-    PARTITIONS,
-    PLATFORM,
-    QUICK_BROKER,
-    Load,
-    Orders,
-    Site,
-    assert_equal,
-    order,
-)
+from processes import CLI, QUICK_WORKER, Platform, clean_environment, port_of, send, temporary_folder
+from sites import ORDER, PARTITIONS, QUICK_BROKER, Load, Orders, Site, assert_equal, order
 from tiers import TIERED, directory_store, remote_ends
 
-# The distances from a broker's port.
-REGISTRY_PORT, CONNECT_PORT = 10, 20
-DRILL_PORT = FIRST_PORT + 30
 TABLE = ["headwater.iceberg.mode=value_schema_id_prefix", "headwater.iceberg.target.lag.ms=6000"]
 TIERED_COPIES = ["--config", "mirror.remote.storage.enable=true"]
 
 
-class Cluster(Site):
-    """A cluster with a registry."""
+class Services(Site):
+    """The ports of a site's registry and Connect."""
 
-    registry_port: int
-    connect: str
+    registry: int
+    connect: int
+
+    @property
+    def connect_url(self) -> str:
+        return f"http://127.0.0.1:{self.connect}"
 
     def schema(self, *words: str) -> None:
-        say(f"{self.name}: headwater schema {' '.join(words)}\n{run([CLI, 'schema', *words, '--registry', f'127.0.0.1:{self.registry_port}'])}")
+        say(f"{self.name}: headwater schema {' '.join(words)}\n{run([CLI, 'schema', *words, '--registry', f'127.0.0.1:{self.registry}'])}")
 
     def register(self, subject: str, schema: object) -> int:
-        return int(until(lambda: send(self.registry_port, f"POST /subjects/{subject}/versions", {"schema": json.dumps(schema)}))["id"])
+        return int(eventually(lambda: send(self.registry, f"POST /subjects/{subject}/versions", {"schema": json.dumps(schema)}), LONG_PATIENCE_S)["id"])
 
     def assert_schemas(self, schemas: dict[int, object]) -> None:
-        found = {it: json.loads(send(self.registry_port, f"GET /schemas/ids/{it}")["schema"]) for it in schemas}
+        found = {it: json.loads(send(self.registry, f"GET /schemas/ids/{it}")["schema"]) for it in schemas}
         equal(found, schemas, f"the schemas of {self.name}")
 
 
-class Platform(Cluster):
-    def __init__(self, name: str, folder: Path, port: int) -> None:
-        home = folder / name
-        home.mkdir()
-        self.at, self.registry_port = f"127.0.0.1:{port}", port + REGISTRY_PORT
-        self.connect = f"http://127.0.0.1:{port + CONNECT_PORT}"
-        self.data, self.config = home / "data", home / "server.properties"
-        settings = {"listeners": f"PLAINTEXT://{self.at}", "log.dirs": self.data, **directory_store(home / "store"),
-                    "registry.port": self.registry_port, "connect.port": port + CONNECT_PORT, "connect.iceberg.warehouse": folder / "lake",
-                    **{f"connect.{key}": value for key, value in QUICK_WORKER.items()}}
-        self.config.write_text("\n".join([*QUICK_BROKER, *(f"{key}={value}" for key, value in settings.items())]))
-        self.with_services = [PLATFORM, "--config", str(self.config), "--without", "sql,rest,console"]
-        Program.__init__(self, name, self.with_services, home, port)
+class Production(Platform, Services):
+    def __init__(self, name: str, folder: Path) -> None:
+        (folder / name).mkdir()
+        worker = {f"connect.{key}": value for key, value in {**QUICK_WORKER, "iceberg.warehouse": folder / "lake"}.items()}
+        super().__init__(folder / name, *QUICK_BROKER, directory_store(folder / name / "store"), worker, services=["registry", "connect"], name=name)
 
-    def stop(self) -> None:
-        self.process.terminate()
-        equal(self.process.wait(2 * PATIENCE_S), 0, f"the exit code of {self.name}")
+    def stop_cleanly(self) -> None:
+        equal(self.stop(), 0, f"the exit code of {self.name}")
 
-    def start_with(self, *words: str) -> None:
-        self.command = [*self.with_services, *words]
-        self.start()
-        self.listening()
+    def start_with(self, *flags: str) -> None:
+        self.start(*flags)
+        self.serving()
 
     def await_health(self) -> None:
         self.do("cluster", "health", "--wait", "--timeout", "2m")
@@ -85,28 +63,28 @@ class Platform(Cluster):
     def await_uploads(self) -> None:
         """Waits until the store has all orders that the cluster has now."""
         ends = Counter(it.partition for it in self.read("orders"))
-        until(lambda: equal([it for it, end in enumerate(remote_ends(self.at, "orders")) if end < ends[it]], [], "partitions to upload"))
+        eventually(lambda: equal([it for it, end in enumerate(remote_ends(self.at, "orders")) if end < ends[it]], [], "partitions to upload"), LONG_PATIENCE_S)
 
 
-class Drill(Cluster):
+class Drill(Services):
     """The broker and the registry of a running `headwater drill run`."""
 
     def __init__(self, report: dict[str, Any]) -> None:
-        self.name, self.at, self.connect = "the drill", report["bootstrap_servers"], report["connect"]
-        self.registry_port = int(report["registry"].rpartition(":")[2])
+        self.name, self.at = "the drill", report["bootstrap_servers"]
+        self.registry, self.connect = (int(report[it].rpartition(":")[2]) for it in ("registry", "connect"))
 
 
 class Catalog(Lake):
     """A worker's built-in catalog, whose tables are in a directory."""
 
-    def __init__(self, site: Platform) -> None:
-        self.properties = {"uri": f"{site.connect}/iceberg"}
+    def __init__(self, site: Production) -> None:
+        self.properties = {"uri": f"{site.connect_url}/iceberg"}
 
 
 class Shop(Orders):
     """The producer, and what it has been told so far."""
 
-    def __init__(self, site: Platform) -> None:
+    def __init__(self, site: Production) -> None:
         super().__init__()
         self.site = site
         self.schemas: dict[int, object] = {}
@@ -120,7 +98,7 @@ class Shop(Orders):
         assert schema_id not in self.schemas, f"the schema id {schema_id} is used twice"
         self.schemas[schema_id], self.schema_id = schema, schema_id
 
-    def move_to(self, site: Platform) -> None:
+    def move_to(self, site: Production) -> None:
         self.site = site
         self.use_new_schema("orders-value")
         self.load = Load(site, self)
@@ -141,23 +119,23 @@ class Shop(Orders):
         def check() -> None:
             assert any(row[2] == last + 1 for row in self.rows()), f"the table lacks order {last + 1}"
 
-        until(check)
+        eventually(check, LONG_PATIENCE_S)
 
     def check(self, lost: set[tuple[object, ...]]) -> None:
         """Ends the load. The table keeps the rows of the records that a failover has lost."""
         self.load.end(is_clean=True)
         equal(self.load.errors[:3], [], "refused writes")
         wanted = Counter((it.partition, it.offset, *order(it.number())) for it in self.read_all(self.site)) + Counter(lost)
-        until(lambda: equal(list(wanted - self.rows())[:3], [], "missing rows"))
+        eventually(lambda: equal(list(wanted - self.rows())[:3], [], "missing rows"), LONG_PATIENCE_S)
         equal(list(self.rows() - wanted)[:3], [], "wrong or repeated rows")
         self.site.assert_schemas(self.schemas)
         self.site.do("tier", "verify")
-        self.site.do("iceberg", "status", "--connect", self.site.connect)
+        self.site.do("iceberg", "status", "--connect", self.site.connect_url)
 
 
 @contextmanager
-def drill_of(site: Platform, *words: str) -> Iterator[Drill]:
-    command = [CLI, "drill", "run", *words, "--config", str(site.config), "--port", str(DRILL_PORT), "-o", "json"]
+def drill_of(site: Production, *words: str) -> Iterator[Drill]:
+    command = [CLI, "drill", "run", *words, "--config", site.config, "--port", str(port_of("drill")), "-o", "json"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=site.folder.parent, env=clean_environment()) as process:
         try:
             printed = ""
@@ -193,7 +171,7 @@ def rehearse(shop: Shop, *words: str) -> None:
         load.await_orders()
         load.end(is_clean=True)
         drill.do("tier", "resume", "--take-over", "--force", "--execute")
-        say(run([CLI, "-b", drill.at, "iceberg", "take-over", "orders", "--force", "--execute", "--connect", drill.connect], fails=True))
+        say(run([CLI, "-b", drill.at, "iceberg", "take-over", "orders", "--force", "--execute", "--connect", drill.connect_url], fails=True))
         drill.do("topic", "delete-records", "orders", "--execute")
         shop.await_progress()
         drill.do("topic", "delete", "orders")
@@ -202,45 +180,44 @@ def rehearse(shop: Shop, *words: str) -> None:
         shop.await_progress()
 
 
-def back_up(site: Platform, backup: Path) -> None:
-    site.stop()
-    backup.mkdir()
-    run(["cp", "-a", site.data, backup / "headwater"])
-    run([CLI, "log", "verify", backup / "headwater"])
+def back_up(site: Production) -> None:
+    site.stop_cleanly()
+    site.back_up()
+    run([CLI, "log", "verify", site.backup / "headwater"])
     site.start_with()
 
 
-def fail_over(primary: Platform, standby: Platform, shop: Shop) -> None:
+def fail_over(primary: Production, standby: Production, shop: Shop) -> None:
     """The store and the table get orders that the standby lacks, and some of them have a schema that it lacks."""
     standby.do("mirror", "verify", primary.name)
-    standby.process.send_signal(signal.SIGSTOP)
+    standby.freeze()
     shop.load.await_orders()
     shop.use_new_schema("orders-value")
     shop.await_progress()
     primary.kill()
     shop.load.end(is_clean=False)
-    standby.process.send_signal(signal.SIGCONT)
+    standby.thaw()
     standby.do("mirror", "stop", primary.name, "--force", "--execute")
     shop.move_to(standby)
     shop.await_progress()
-    standby.do("iceberg", "status", "--connect", standby.connect)
+    standby.do("iceberg", "status", "--connect", standby.connect_url)
 
 
-def fail_back(primary: Platform, standby: Platform, shop: Shop) -> set[tuple[object, ...]]:
+def fail_back(primary: Production, standby: Production, shop: Shop) -> set[tuple[object, ...]]:
     """Returns the rows that the table may have from the saved records."""
     primary.start_with("--without", "connect")
     schemas = primary.folder / "schemas.json"
-    until(lambda: primary.schema("export", str(schemas)))
+    eventually(lambda: primary.schema("export", str(schemas)), LONG_PATIENCE_S)
     equal(primary.follow(standby, "--reverse", *TIERED_COPIES), [], "the conflicts of the old primary")
     primary.do("mirror", "recover", standby.name, "--execute")
     primary.await_copy(standby)
     shop.load.end(is_clean=True)
-    standby.stop()
+    standby.stop_cleanly()
     standby.start_with("--without", "connect,sql")
     primary.do("mirror", "stop", standby.name, "--execute")
     equal(standby.follow(primary, "--reverse", *TIERED_COPIES), [], "the conflicts of the new standby")
     for site in (primary, standby):
-        site.stop()
+        site.stop_cleanly()
         site.start_with()
     shop.move_to(primary)
     # The standby has given the lost version's number to another schema.
@@ -263,18 +240,18 @@ def fail_back(primary: Platform, standby: Platform, shop: Shop) -> set[tuple[obj
 @case
 def drills_a_failover_and_a_failback_lose_nothing() -> None:
     with ExitStack() as at_end:
-        folder = Path(at_end.enter_context(TemporaryDirectory()))
-        primary, standby = (at_end.enter_context(Platform(name, folder, FIRST_PORT + number)) for number, name in enumerate(["primary", "standby"]))
+        folder = at_end.enter_context(temporary_folder())
+        primary, standby = (at_end.enter_context(Production(name, folder)) for name in ["primary", "standby"])
         for site in (primary, standby):
-            site.listening().await_health()
+            site.serving().await_health()
         shop = Shop(primary)
         at_end.callback(lambda: shop.load.ended.set())
         equal(standby.follow(primary, *TIERED_COPIES), [], "the conflicts of the standby")
         shop.await_progress()
-        back_up(primary, folder / "backup")
+        back_up(primary)
         shop.use_new_schema("orders-value")
         shop.await_progress()
-        rehearse(shop, "--backup", str(folder / "backup"))
+        rehearse(shop, "--backup", str(primary.backup))
         shop.check(set())
         primary.await_health()
 
@@ -287,7 +264,7 @@ def drills_a_failover_and_a_failback_lose_nothing() -> None:
 
         rehearse(shop)
         shop.check(lost)
-        until(lambda: assert_equal(primary, standby))
+        eventually(lambda: assert_equal(primary, standby), LONG_PATIENCE_S)
         standby.do("mirror", "verify", primary.name, "--deep")
         standby.assert_schemas(shop.schemas)
         standby.do("tier", "verify")

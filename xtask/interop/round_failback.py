@@ -8,45 +8,33 @@ import signal
 import time
 from collections import Counter
 from contextlib import ExitStack
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from brokers import FIRST_PORT
-from connectors.process import QUICK_WORKER, Server, Worker, say, until
-from harness import PATIENCE_S, case, equal, main
+from harness import LONG_PATIENCE_S, PATIENCE_S, case, equal, eventually, main, say
 from pipelines.databases import Postgres
-from registry.process import Registry
-from sites import (
-    ORDER,
-    PARTITIONS,
-    PLATFORM,
-    REGIONS,
-    Load,
-    Orders,
-    Record,
-    Site,
-    assert_equal,
-    order,
-)
-from sql.process import Server as Sql
+from processes import QUICK_WORKER, Platform, Registry, Server, SqlServer, Worker, temporary_folder
+from sites import ORDER, PARTITIONS, QUICK_BROKER, REGIONS, Load, Orders, Record, Site, assert_equal, order
 
 ROUNDS = 3
 QUERY = ("SET 'auto.offset.reset'='earliest'; CREATE STREAM orders WITH (kafka_topic='orders', value_format='avro'); "
          "CREATE TABLE totals AS SELECT region, COUNT(*) AS n, SUM(amount) AS amount FROM orders GROUP BY region;")
 
 
+class SitePlatform(Platform, Site):
+    """A cluster of one broker."""
+
+
 class Services:
     """The registry, Connect and SQL of one cluster."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: SitePlatform) -> None:
         self.registry = Registry(site.at)
-        self.worker = Worker([PLATFORM, "connect"], site, FIRST_PORT + 21, "connect", dict(QUICK_WORKER))
-        self.sql = Sql(site.at, "shop", 2, f"ksql.schema.registry.url={self.registry.url}", "ksql.streams.commit.interval.ms=2000")
+        self.worker = Worker(site, "connect", QUICK_WORKER)
+        self.sql = SqlServer(site.at, "shop", 2, f"ksql.schema.registry.url={self.registry.url}", "ksql.streams.commit.interval.ms=2000")
 
     def register(self, subject: str, schema: object) -> int:
-        return int(until(lambda: self.registry.call(f"/subjects/{subject}/versions", {"schema": json.dumps(schema)})["id"]))
+        return int(eventually(lambda: self.registry.call(f"/subjects/{subject}/versions", {"schema": json.dumps(schema)})["id"], LONG_PATIENCE_S))
 
     def reset_queries(self) -> None:
         def queries() -> list[str]:
@@ -54,19 +42,18 @@ class Services:
             assert found, "there is no query"
             return found
 
-        for query in until(queries):
-            until(lambda query=query: self.sql.run(f"RESET QUERY {query};"))
+        for query in eventually(queries, LONG_PATIENCE_S):
+            eventually(lambda query=query: self.sql.run(f"RESET QUERY {query};"), LONG_PATIENCE_S)
 
-    def end(self, number: int = signal.SIGKILL) -> None:
+    def end(self, number: signal.Signals = signal.SIGKILL) -> None:
         for part in (self.sql, self.worker, self.registry):
-            part.process.send_signal(number)
-            part.process.wait(PATIENCE_S)
+            part.stop(number)
 
 
 class Shop(Orders):
     """The applications, and what they have been told so far."""
 
-    def __init__(self, primary: Site, database: Postgres) -> None:
+    def __init__(self, primary: SitePlatform, database: Postgres) -> None:
         super().__init__()
         self.database = database
         # The orders that were saved in a failback and sent again, with how often.
@@ -77,7 +64,7 @@ class Shop(Orders):
         self.services = Services(primary)
         self.schema_id = self.services.register("orders-value", ORDER)
         self.services.sql.serving()
-        until(lambda: self.services.sql.run("LIST QUERIES;"))
+        eventually(lambda: self.services.sql.run("LIST QUERIES;"), LONG_PATIENCE_S)
         self.services.sql.run(QUERY)
         self.services.worker.put("orders", database.sink() | {
             "connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector", "topics": "orders", "auto.create": "true",
@@ -85,7 +72,7 @@ class Shop(Orders):
             "value.converter": "io.confluent.connect.avro.AvroConverter", "value.converter.schema.registry.url": self.services.registry.url})
         self.load = Load(primary, self)
 
-    def move_to(self, site: Site, is_failover: bool) -> None:
+    def move_to(self, site: SitePlatform, is_failover: bool) -> None:
         self.services, self.load = Services(site), Load(site, self)
         if is_failover:
             self.services.reset_queries()
@@ -99,11 +86,11 @@ class Shop(Orders):
         def progress() -> tuple[int, int]:
             return len(self.database.table("orders")), sum(row[1] for row in self.services.sql.rows("SELECT * FROM totals;"))
 
-        before = until(progress)
+        before = eventually(progress, LONG_PATIENCE_S)
         self.load.await_orders()
-        until(lambda: equal([now > old for now, old in zip(progress(), before, strict=True)], [True, True], "the sink and the query advance"))
+        eventually(lambda: equal([now > old for now, old in zip(progress(), before, strict=True)], [True, True], "the sink and the query advance"), LONG_PATIENCE_S)
 
-    def check(self, site: Site) -> None:
+    def check(self, site: SitePlatform) -> None:
         """The load must have ended."""
         orders = {order(it.number()) for it in self.read_all(site)}
         totals = [[region, sum(it[1] == region for it in orders), sum(it[2] for it in orders if it[1] == region)] for region in sorted(REGIONS)]
@@ -115,27 +102,27 @@ class Shop(Orders):
             equal([row for row, count in table.items() if count > 1 + self.resent[row[0]]][:10], [], "rows that the sink wrote twice")
             equal(sorted(self.services.sql.rows("SELECT * FROM totals;")), totals, "the query's result")
 
-        until(compare)
+        eventually(compare, LONG_PATIENCE_S)
         for schema_id, schema in self.schemas.items():
             equal(json.loads(self.services.registry.call(f"/schemas/ids/{schema_id}")["schema"]), schema, f"schema {schema_id}")
 
 
-def fail_over(primary: Site, standby: Site, shop: Shop) -> None:
-    standby.process.send_signal(signal.SIGSTOP)
+def fail_over(primary: SitePlatform, standby: SitePlatform, shop: Shop) -> None:
+    standby.freeze()
     shop.await_progress()
     primary.kill()
     shop.services.end()
     shop.load.end(is_clean=False)
-    standby.process.send_signal(signal.SIGCONT)
+    standby.thaw()
     standby.do("mirror", "stop", primary.name, "--force", "--execute")
     shop.move_to(standby, is_failover=True)
     shop.await_progress()
 
 
-def fail_back(primary: Site, standby: Site, shop: Shop) -> list[Record]:
+def fail_back(primary: SitePlatform, standby: SitePlatform, shop: Shop) -> list[Record]:
     """Returns the saved orders."""
     primary.start()
-    equal(primary.listening().follow(standby, "--reverse"), [], "the conflicts of the old primary")
+    equal(primary.serving().follow(standby, "--reverse"), [], "the conflicts of the old primary")
     for name in sorted(primary.topics().keys() - standby.topics().keys()):
         assert name.endswith(("-changelog", "-repartition")), f"the standby lacks {name}, and no reset has deleted it"
         primary.do("topic", "delete", name)
@@ -158,11 +145,11 @@ def fail_back(primary: Site, standby: Site, shop: Shop) -> list[Record]:
 @case
 def three_failovers_and_failbacks_lose_nothing() -> None:
     with ExitStack() as at_end:
-        folder = Path(at_end.enter_context(TemporaryDirectory()))
+        folder = at_end.enter_context(temporary_folder())
         postgres = at_end.enter_context(Server("postgres"))
         postgres.start()
-        primary, standby = (at_end.enter_context(Site(name, folder, FIRST_PORT + number)).listening()
-                            for number, name in enumerate(["primary", "standby"]))
+        primary, standby = (at_end.enter_context(SitePlatform(folder / name, *QUICK_BROKER, name=name)).serving()
+                            for name in ["primary", "standby"])
         shop = Shop(primary, Postgres(postgres.port, "failback"))
         at_end.callback(lambda: shop.services.end())
         standby.follow(primary)
@@ -186,7 +173,7 @@ def three_failovers_and_failbacks_lose_nothing() -> None:
         shop.load.end(is_clean=True)
         shop.services.end(signal.SIGTERM)
         standby.do("mirror", "verify", primary.name, "--deep")
-        until(lambda: assert_equal(primary, standby))
+        eventually(lambda: assert_equal(primary, standby), LONG_PATIENCE_S)
 
 
 if __name__ == "__main__":

@@ -2,9 +2,9 @@
 import re
 
 from harness import case, contains, equal, main
-from java_tools import SCRATCH
+from processes.cluster import PATIENCE_S
 from systems import Input, System, committed, java, new_topic, open_transactions, producer
-from under_fire import PATIENCE_S, three_nodes
+from under_fire import three_nodes
 
 
 def newest_checkpoint(cluster):
@@ -61,4 +61,4 @@ def a_job_survives_kills_and_a_cancellation():
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

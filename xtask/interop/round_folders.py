@@ -8,17 +8,17 @@ import signal
 import subprocess
 from pathlib import Path
 
-from brokers import Broker, Folder
-from folders import Kafka, command_line, dump_log, load, records, same
-from harness import case, equal, main, topic
+from folders import dump_log, load, records
+from harness import case, equal, main, same_records, topic
+from processes import Broker, Kafka, command_line, temporary_folder
 
 DELIVERED = re.compile(r"delivered to partition 0 \(offset (\d+)\)")
 
 
 @case
 def what_a_killed_kafka_wrote_is_adopted():
-    with Folder() as folder:
-        name, folder = topic(), Path(folder)
+    with temporary_folder() as folder:
+        name = topic()
         with Kafka(folder / "kafka", "num.partitions=2", "log.segment.bytes=1048576") as kafka:
             for number, codec in enumerate(["none", "gzip", "snappy", "lz4", "zstd"]):
                 load(kafka.at, name, 0, number * 1000, 1000, "-z", codec)
@@ -40,10 +40,10 @@ def what_a_killed_kafka_wrote_is_adopted():
               [(name, topic_id, True, [])])
         with Broker(folder).serving() as broker:
             for partition in range(2):
-                same(records(broker.at, name, partition), wanted[partition], f"partition {partition}")
+                same_records(records(broker.at, name, partition), wanted[partition], f"partition {partition}")
             load(broker.at, name, 0, 5000, 10, "-X", "enable.idempotence=true")
             found = records(broker.at, name, 0)
-            same(found[:5000], wanted[0], "partition 0, written on")
+            same_records(found[:5000], wanted[0], "partition 0, written on")
             equal([line.split()[0] for line in found[5000:]], [str(offset) for offset in range(5000, 5010)])
             equal(broker.stop(), 0)
 
@@ -71,9 +71,9 @@ def kill_while_writing(broker, name, output):
 
 @case
 def what_we_recover_after_a_kill_is_sound_to_kafkas_tools():
-    with Folder() as folder:
-        name, folder = topic(), Path(folder)
-        with Broker(folder, "--set", "log.segment.bytes=1048576").serving() as broker:
+    with temporary_folder() as folder:
+        name = topic()
+        with Broker(folder, "log.segment.bytes=1048576").serving() as broker:
             load(broker.at, name, 0, 0, 3000, "-X", "enable.idempotence=true", "-z", "lz4")
             acknowledged = kill_while_writing(broker, name, folder / "writer.txt")
         recovered = command_line("log", "recover", folder / "data")["folders"]

@@ -2,14 +2,11 @@
 
 Then the first node is killed, and each of the new ones must serve all that Kafka served.
 """
-import signal
-from contextlib import ExitStack
-from pathlib import Path
 
-from brokers import Broker, Folder, kcat
-from folders import CLI, Kafka, command_line, load, records, same
-from harness import case, equal, eventually, main, run, topic
-from nodes import PORTS, member, partitions, roles
+from brokers import kcat
+from folders import load, records
+from harness import case, equal, eventually, main, run, same_records, topic
+from processes import AUTO_JOIN, CLI, VOTERS, Broker, Cluster, Kafka, command_line
 
 PARTITIONS, GROUP, COMMITTED = range(2), "readers", 40
 
@@ -33,7 +30,6 @@ def written_by_kafka(folder, name):
 
 
 def adopt(source, home):
-    home.mkdir()
     with Broker(home).serving() as alone:
         equal(alone.stop(), 0)
     command_line("log", "adopt", source, "--data", home / "data", "--groups", "--execute")
@@ -45,34 +41,32 @@ def batches(data, name, partition):
 
 @case
 def an_adopted_folder_replicates_to_two_new_nodes():
-    with Folder() as folder, ExitStack() as running:
-        name, folder = topic(), Path(folder)
+    with Cluster(AUTO_JOIN) as cluster:
+        name, folder = topic(), cluster.folder
         wanted, source = written_by_kafka(folder / "kafka", name), folder / "kafka" / "data-1"
         equal([len(of_one) for of_one in wanted], [5000, 100])
-        adopt(source, folder / "node-1")
+        adopt(source, cluster.home(1))
 
-        nodes = {node: running.enter_context(member(folder, node)) for node in PORTS}
-        for broker in nodes.values():
-            broker.serving()
-        at = nodes[2].at
-        eventually(lambda: equal({len(one["isr"]) for one in partitions(at, "__consumer_offsets")}, {3}), 60)
+        cluster.launch(*VOTERS)
+        at = cluster.running[2].at
+        eventually(lambda: equal({len(one["isr"]) for one in cluster.partitions("__consumer_offsets")}, {3}), 60)
         run([CLI, "-b", at, "partition", "reassign", "--replication-factor", "3", "--execute"])
-        eventually(lambda: equal(roles(at), ["leader", "voter", "voter"]), 60)
+        eventually(lambda: equal(cluster.roles(), ["leader", "voter", "voter"]), 60)
         run([CLI, "-b", at, "cluster", "health", "--before-stop", "1", "--wait"])
-        nodes.pop(1).stop(signal.SIGKILL)
-        eventually(lambda: equal([sorted(one["isr"]) for one in partitions(at, name)], [[2, 3]] * 2), 60)
+        cluster.kill(1)
+        eventually(lambda: equal([sorted(one["isr"]) for one in cluster.partitions(name)], [[2, 3]] * 2), 60)
 
         for leader, order in [(2, "2,3"), (3, "3,2")]:
             run([CLI, "-b", at, "partition", "reassign", name, "--to", order, "--execute"])
             run([CLI, "-b", at, "partition", "elect", name, "--execute"])
-            eventually(lambda: equal({one["leader"] for one in partitions(at, name)}, {leader}))
+            eventually(lambda: equal({one["leader"] for one in cluster.partitions(name)}, {leader}))
             for partition in PARTITIONS:
-                same(records(at, name, partition), wanted[partition], f"partition {partition} on node {leader}")
+                same_records(records(at, name, partition), wanted[partition], f"partition {partition} on node {leader}")
         equal(read_on(at, name, 1), [COMMITTED])
         load(at, name, 1, 100, 10, "-X", "enable.idempotence=true")
         equal([int(line.split()[0]) for line in records(at, name, 1)], list(range(110)))
 
-        for node, broker in nodes.items():
+        for node, broker in cluster.running.items():
             equal(broker.stop(), 0)
             for partition in PARTITIONS:
                 copy, original = batches(broker.data, name, partition), batches(source, name, partition)

@@ -13,11 +13,10 @@ import signal
 import sys
 import threading
 import time
-from contextlib import ExitStack
 from pathlib import Path
 
-from brokers import Broker, Folder
-from harness import case, contains, equal, eventually, main
+from harness import AT_END, SCRATCH, case, contains, equal, eventually, main, say
+from processes import Broker
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -27,11 +26,11 @@ from members import KINDS, Group, Member  # noqa: E402
 SECONDS = float(os.environ.get("FIRE_S", "40"))
 SEED = int(os.environ.get("FIRE_SEED", "1"))
 TOPIC, PARTITIONS, PER_SECOND = "fire", 6, 150
-SETTINGS = [word for setting in [
+SETTINGS = [
     f"num.partitions={PARTITIONS}", "group.initial.rebalance.delay.ms=500",
     "group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=6000",
     "group.consumer.min.heartbeat.interval.ms=500", "group.consumer.heartbeat.interval.ms=1000",
-] for word in ["--set", setting]]
+]
 
 
 class Writer:
@@ -74,9 +73,8 @@ class Fire:
     """The broker, the groups, and what is done to them."""
 
     def __init__(self):
-        self.random, self.at_end = random.Random(SEED), ExitStack()
-        self.folder = self.at_end.enter_context(Folder())
-        self.broker = Broker(self.folder, *SETTINGS).serving()
+        self.random = random.Random(SEED)
+        self.broker = AT_END.enter_context(Broker(SCRATCH, *SETTINGS)).serving()
         self.at = self.broker.at
         self.writer = Writer(self.at)
         kinds = os.environ.get("FIRE_KINDS", " ".join(KINDS)).split()
@@ -116,7 +114,7 @@ class Fire:
         group.join()
         self.pause(self.random.uniform(0, 1))
         stopped.process.send_signal(signal.SIGSTOP)
-        self.say(f"{group.kind}: {killed.number} killed, {stopped.number} frozen")
+        say(f"{group.kind}: {killed.number} killed, {stopped.number} frozen")
         self.frozen.append((time.monotonic() + self.random.choice([0.5, 3, 9]), stopped))
         self.done["killed"] += 1
         self.done["frozen"] += 1
@@ -136,21 +134,17 @@ class Fire:
 
     def restart(self, number):
         status = self.broker.stop(number)
-        self.say(f"broker: {number.name}")
+        say(f"broker: {number.name}")
         if number == signal.SIGTERM:
             equal(status, 0, "exit status")
-        self.broker = Broker(self.folder, *SETTINGS).serving()
+        self.broker.start()
+        self.broker.serving()
         self.done["broker killed" if number == signal.SIGKILL else "broker stopped"] += 1
-
-    def say(self, text):
-        print(f"== {time.monotonic():.2f} {text}", file=sys.stderr)
 
     def end(self):
         self.writer.on.clear()
         for member in [member for group in self.groups.values() for member in group.members]:
             member.kill()
-        self.broker.stop(signal.SIGKILL)
-        self.at_end.close()
 
     def admin(self):
         """A new one each time: librdkafka 2.16's may wait for ever for a broker that came back."""
@@ -214,12 +208,11 @@ def judged(kind):
         eventually(lambda: equal(_fire.committed(kind), ends), 20)
         _fire.ends = ends
         equal(group.wrong[:3], [])
-    judge.__name__ = kind
     return judge
 
 
 for name in os.environ.get("FIRE_KINDS", " ".join(KINDS)).split():
-    case(judged(name))
+    case(judged(name), name)
 
 
 @case
@@ -234,4 +227,5 @@ def offsets_are_kept():
 
 if __name__ == "__main__":
     _fire = Fire()
-    main(_fire.end)
+    AT_END.callback(_fire.end)
+    main()

@@ -5,20 +5,16 @@ HEADWATER_PLATFORM and HEADWATER_CLI name the programs.
 """
 import json
 from collections.abc import Callable
-from contextlib import ExitStack
 from functools import cache
 
 from confluent_kafka import TopicPartition
 
-from connectors.process import PATIENCE_S
-from connectors.topics import consumer
-from harness import case, equal, main
+from consumers import consumer
+from harness import AT_END, LONG_PATIENCE_S, case, equal, main
 from lake.feeds import CITIES, EPOCH, PARTITIONS, Feed
 from lake.pipelines import Pipelines
 from lake.readers import Row
 from lake.replays import Replays
-
-AT_END = ExitStack()
 
 
 @cache
@@ -118,11 +114,11 @@ def the_setting_stops_the_sink_and_resumes_it() -> None:
 @case
 def the_group_has_no_lag_once_the_table_has_none() -> None:
     it = started()
-    group = consumer(it.broker, f"connect-iceberg-{it.bytes.topic}")
+    group = consumer(it.broker.at, f"connect-iceberg-{it.bytes.topic}")
     last = {message.partition(): message.offset() for message in it.bytes.messages()}
 
     def check() -> None:
-        for found in group.committed([TopicPartition(it.bytes.topic, number) for number in range(PARTITIONS)], PATIENCE_S):
+        for found in group.committed([TopicPartition(it.bytes.topic, number) for number in range(PARTITIONS)], LONG_PATIENCE_S):
             assert found.offset > last[found.partition], f"the group is at {found}, and the last record at {last[found.partition]}"
 
     it.wait(check)
@@ -149,4 +145,4 @@ def a_replay_makes_one_row_of_each_dead_letter() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

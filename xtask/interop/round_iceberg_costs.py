@@ -10,19 +10,17 @@ import random
 import re
 import statistics
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from functools import cache
-from http.client import HTTPConnection
 from pathlib import Path
 
 from confluent_kafka import Producer
 from pyiceberg.table import StaticTable
 
 import maven
-from brokers import FIRST_PORT, Folder
-from connectors.process import PATIENCE_S, Broker, Worker, until
-from harness import case, equal, main, run
+from harness import AT_END, LONG_PATIENCE_S, case, equal, eventually, main, reach, run
 from lake.readers import DuckDb, Lake, PyIceberg
+from processes import CLI, QUICK_GROUPS, Endpoint, Platform, Watch, Worker, temporary_folder
 
 RECORDS = int(os.environ.get("RECORDS", "1000000"))
 TABLES = int(os.environ.get("TABLES", "4"))
@@ -33,7 +31,6 @@ ROWS = int(os.environ.get("ROWS", "2000"))
 WORKER = {"offset.flush.interval.ms": 1000, "value.converter.schemas.enable": "false",
           "key.converter": "org.apache.kafka.connect.converters.ByteArrayConverter"}
 RUNS = 5
-AT_END = ExitStack()
 
 
 def order(number: int) -> str:
@@ -43,14 +40,14 @@ def order(number: int) -> str:
 
 class Bench:
     def __init__(self) -> None:
-        self.platform, self.folder = os.environ["HEADWATER_PLATFORM"], Path(AT_END.enter_context(Folder()))
-        self.broker = AT_END.enter_context(Broker(self.platform, self.folder, FIRST_PORT)).listening()
+        self.folder = AT_END.enter_context(temporary_folder())
+        self.broker = AT_END.enter_context(Platform(self.folder, QUICK_GROUPS)).serving()
         self.cpu_us: dict[str, float] = {}
         self.lake = Lake(AT_END)
         self.pyiceberg, self.duckdb = PyIceberg(self.lake), DuckDb(self.lake)
         self.producer = Producer({"bootstrap.servers": self.broker.at, "enable.idempotence": True, "log_level": 0})
         for topic in ("orders", "control-iceberg"):
-            run([os.environ["HEADWATER_CLI"], "-b", self.broker.at, "topic", "create", topic, "-p", "1"])
+            run([CLI, "-b", self.broker.at, "topic", "create", topic, "-p", "1"])
         for number in range(RECORDS):
             self.producer.produce("orders", order(number))
             if number % 50_000 == 0:
@@ -58,10 +55,10 @@ class Bench:
         self.flush()
 
     def flush(self) -> None:
-        equal(self.producer.flush(PATIENCE_S), 0, "unsent records")
+        equal(self.producer.flush(LONG_PATIENCE_S), 0, "unsent records")
 
     def ours(self, name: str) -> Worker:
-        return Worker([self.platform, "connect"], self.broker, FIRST_PORT + 20, name, WORKER)
+        return Worker(self.broker, name, WORKER)
 
     def java(self) -> Worker:
         """The heap and the collector are those of Kafka's connect-distributed.sh."""
@@ -69,7 +66,7 @@ class Bench:
         command = ["env", "-u", "JDK_JAVA_OPTIONS", "AWS_EC2_METADATA_DISABLED=true", "java", "-Xms256m", "-Xmx2g", "-XX:+UseG1GC",
                    "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", f"-Dlog4j2.configurationFile={kafka}/log4j2.yaml",
                    "-cp", f"{kafka}/libs/*:{jars}", "org.apache.kafka.connect.cli.ConnectDistributed"]
-        return Worker(command, self.broker, FIRST_PORT + 20, "java", {**WORKER, "plugin.discovery": "service_load"})
+        return Worker(self.broker, "java", WORKER, "plugin.discovery=service_load", command=command)
 
     def add_sink(self, worker: Worker, name: str) -> str:
         """Gives the table's name."""
@@ -80,18 +77,11 @@ class Bench:
 
     def wait(self, worker: Worker, table: str, count: int) -> None:
         """Waits until the table has so many rows. It asks the worker only if the work stalls, because that costs time."""
-        seen, moved = 0, time.monotonic()
-        while seen < count:
-            time.sleep(0.25)
+        def rows() -> int:
             snapshot = self.pyiceberg.catalogue.table_exists(table) and self.pyiceberg.table(table).current_snapshot()
-            now = int(snapshot.summary["total-records"]) if snapshot else 0
-            if now != seen:
-                seen, moved = now, time.monotonic()
-            worker.must_live()
-            if time.monotonic() > moved + 30:
-                tasks = worker.tasks()
-                is_alive = all(it["state"] != "FAILED" for it in tasks) and time.monotonic() < moved + PATIENCE_S
-                assert is_alive, f"only {seen} of {count} rows: {tasks}"
+            return int(snapshot.summary["total-records"]) if snapshot else 0
+
+        reach(rows, count, Watch([worker], failed_s=0).wait_until)
 
     def check(self, table: str, count: int) -> None:
         found = self.duckdb.run(f"SELECT count(*) AS rows, count(DISTINCT id) AS ids, max(id) AS last FROM lake.{table}")
@@ -106,7 +96,7 @@ class Bench:
             self.wait(worker, table, RECORDS)
             costs.append((worker.cpu_s() - cpu_s) * 1e6 / RECORDS)
             print(f"{side}, run {turn}, {RECORDS} records: {costs[-1]:.2f} CPU µs a record, "
-                  f"{time.monotonic() - began:.1f} s, {worker.peak_mb():.0f} MB at most", flush=True)
+                  f"{time.monotonic() - began:.1f} s, {worker.memory_mb():.0f} MB at most", flush=True)
             worker.call(f"DELETE /connectors/{side}_{turn}")
             self.check(table, RECORDS)
         self.cpu_us[side] = statistics.median(costs[1:])
@@ -132,36 +122,35 @@ def records_through_the_java_sink() -> None:
 
 def table_counts(worker: Worker, metric: str) -> dict[str, int]:
     worker.must_live()
-    with closing(HTTPConnection("127.0.0.1", worker.port, timeout=PATIENCE_S)) as connection:
-        connection.request("GET", "/metrics")
-        page = connection.getresponse().read().decode()
+    status, page = Endpoint(worker.port).send("/metrics", seconds=LONG_PATIENCE_S)
+    assert status == 200, page
     return {table: int(count) for table, count in re.findall(rf'headwater_connect_table_{metric}_total.*table="(.*?)".* (\d+)', page)}
 
 
 def wait_for_rows(worker: Worker, count: int) -> None:
-    until(lambda: equal(list(table_counts(worker, "rows").values()), [count] * TABLES, "rows"))
+    eventually(lambda: equal(list(table_counts(worker, "rows").values()), [count] * TABLES, "rows"), LONG_PATIENCE_S)
 
 
 @case
 def merges_in_the_built_in_catalog() -> None:
-    platform, topics = os.environ["HEADWATER_PLATFORM"], [f"events{it}" for it in range(TABLES)]
+    topics = [f"events{it}" for it in range(TABLES)]
     with ExitStack() as stack:
-        directory = Path(stack.enter_context(Folder()))
-        broker = stack.enter_context(Broker(platform, directory, FIRST_PORT + 10)).listening()
-        cli = [os.environ["HEADWATER_CLI"], "-b", broker.at]
+        directory = stack.enter_context(temporary_folder())
+        broker = stack.enter_context(Platform(directory, QUICK_GROUPS, name="merges")).serving()
+        cli = [CLI, "-b", broker.at]
         for topic in topics:
             run([*cli, "topic", "create", topic, "-p", "1"])
             run([*cli, "config", "alter", "--topic", topic, "--set", "headwater.iceberg.mode=value_json",
                  "--set", "headwater.iceberg.target.lag.ms=1000"])
         settings: dict[str, object] = {"iceberg.warehouse": directory / "lake"}
-        worker = stack.enter_context(Worker([platform, "connect"], broker, FIRST_PORT + 20, "merges", settings))
+        worker = stack.enter_context(Worker(broker, "merges", settings))
         worker.call("GET /health")
         producer, draw = Producer({"bootstrap.servers": broker.at, "enable.idempotence": True, "log_level": 0}), random.Random(0)
         for commit in range(COMMITS):
             for topic in topics:
                 for number in range(commit * ROWS, (commit + 1) * ROWS):
                     producer.produce(topic, json.dumps({"id": number, "payload": draw.randbytes(500).hex()}))
-            equal(producer.flush(PATIENCE_S), 0, "unsent records")
+            equal(producer.flush(LONG_PATIENCE_S), 0, "unsent records")
             wait_for_rows(worker, (commit + 1) * ROWS)
         for name in table_counts(worker, "rows"):
             facts = {it: table_counts(worker, it)[name] for it in ("commits", "merges", "merged_bytes", "maintenance_failures")}
@@ -171,8 +160,8 @@ def merges_in_the_built_in_catalog() -> None:
             sizes = [it.file.file_size_in_bytes for it in scan.plan_files()]
             print(f"{name}, {facts['commits']} commits: {len(sizes)} data files with {sum(sizes) / 1e6:.0f} MB (goal: 50 for each GB), "
                   f"{facts['merges']} merges wrote {facts['merged_bytes'] / sum(sizes):.2f} times as much (goal: 5)", flush=True)
-        print(f"the worker needs {worker.peak_mb():.0f} MB at most (goal: 200)", flush=True)
+        print(f"the worker needs {worker.memory_mb():.0f} MB at most (goal: 200)", flush=True)
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

@@ -8,7 +8,6 @@ import json
 import struct
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
 from functools import cache
 from typing import Any
 
@@ -18,28 +17,28 @@ import pyarrow
 from confluent_kafka import OFFSET_END, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions
 
-from connectors.process import PATIENCE_S, Server, Worker, send, until
-from harness import case, equal, main
+from consumers import Records
+from harness import AT_END, LONG_PATIENCE_S, case, equal, eventually, main
 from lake.current_rows import statement
-from lake.feeds import Avro, Bytes, Json, Records
+from lake.feeds import Avro, Bytes, Json
 from lake.pipelines import Pipelines, frozen
 from lake.readers import Row
+from processes import Server, Worker, send
 
 AVRO, JSON = "io.confluent.connect.avro.AvroConverter", "org.apache.kafka.connect.json.JsonConverter"
 BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
 CONVERTERS = {"key_value": BYTES, "value_json": JSON, "value_schema_id_prefix": AVRO}
 COMPACTS_SOON = "cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0"
 START_MS = int(time.time() * 1000)
-AT_END = ExitStack()
 
 
-class Site(Pipelines):
+class OneWorker(Pipelines):
     WORKERS = (Worker,)
     FEEDS = (Bytes, Json, Avro)
     TARGET_LAG_MS = 1000
 
 
-site = cache(lambda: Site(AT_END))
+site = cache(lambda: OneWorker(AT_END))
 
 
 class Topic:
@@ -53,9 +52,9 @@ class Topic:
 
     def records(self) -> list[Message]:
         """All records of the first partition."""
-        records = Records(self.it.broker, self.name)
-        end = records.consumer.get_watermark_offsets(TopicPartition(self.name, 0), PATIENCE_S)[1]
-        until(lambda: equal(any(it.offset() >= end - 1 for it in records.read()), True, "the last record"))
+        records = Records(self.it.broker.at, self.name)
+        end = records.consumer.get_watermark_offsets(TopicPartition(self.name, 0), LONG_PATIENCE_S)[1]
+        eventually(lambda: equal(any(it.offset() >= end - 1 for it in records.read()), True, "the last record"), LONG_PATIENCE_S)
         records.consumer.close()
         return records.messages
 
@@ -77,11 +76,11 @@ class Topic:
 
     def recreate(self) -> None:
         self.it.command_line("topic", "delete", self.name)
-        self.create(f"headwater.iceberg.mode={self.mode}", f"headwater.iceberg.target.lag.ms={Site.TARGET_LAG_MS}")
+        self.create(f"headwater.iceberg.mode={self.mode}", f"headwater.iceberg.target.lag.ms={OneWorker.TARGET_LAG_MS}")
 
     def set_state(self, connector: str, action: str, state: str) -> None:
         self.worker.call(f"PUT /connectors/{connector}/{action}")
-        until(lambda: equal({it["state"] for it in self.worker.tasks() if it["of"] == connector}, {state}, connector))
+        eventually(lambda: equal({it["state"] for it in self.worker.tasks() if it["of"] == connector}, {state}, connector), LONG_PATIENCE_S)
 
     def expect(self, wanted: list[Row], shown: Callable[[Row], Row] = lambda it: it) -> None:
         def check() -> None:
@@ -89,7 +88,7 @@ class Topic:
             found, needed = (sorted(repr(frozen(it)) for it in side) for side in (map(shown, rows), wanted))
             assert found == needed, f"{len(found)} rows for {len(needed)}; these differ: {sorted(set(found) ^ set(needed))[:4]}"
 
-        until(check)
+        eventually(check, LONG_PATIENCE_S)
 
 
 class Keyed(Topic):
@@ -125,7 +124,7 @@ class Keyed(Topic):
             producer.produce(self.name, value, key, **{"partition": 0, "timestamp": START_MS - self.count, **place})
             if value is None:
                 del self.last[key]
-        equal(producer.flush(PATIENCE_S), 0, "unsent records")
+        equal(producer.flush(LONG_PATIENCE_S), 0, "unsent records")
 
     def check(self) -> None:
         def shown(row: Row) -> Row:
@@ -269,7 +268,7 @@ def change_events_in_avro_and_a_compaction_that_leaves_only_tombstones() -> None
         deleted = {record.key() for record in records if record.value() is None}
         assert deleted and not any(record.value() for record in records if record.key() in deleted), "the topic has deletes"
 
-    until(is_compacted)
+    eventually(is_compacted, LONG_PATIENCE_S)
     it.set_state(f"iceberg-{it.name}", "resume", "RUNNING")
     it.check()
 
@@ -287,4 +286,4 @@ def flattened_change_events() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

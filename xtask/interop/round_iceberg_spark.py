@@ -11,15 +11,16 @@ from pathlib import Path
 
 import psycopg
 
-from connectors.process import Server, until
-from harness import case, equal, main
+from consumers import Records
+from harness import AT_END, LONG_PATIENCE_S, case, equal, eventually, main
 from lake import logins
 from lake.current_rows import statement
-from lake.feeds import CITIES, Records
+from lake.feeds import CITIES
 from lake.pipelines import Pipelines, same_rows
 from lake.readers import DuckDb, Spark, SparkCatalog
 from lake.replays import Replays
-from lake.warehouse import Site, on_both, start_sites
+from lake.warehouse import WarehousePipelines, on_both, start_sites
+from processes import Server
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/services/iceberg.md"
 CDC_TOPIC, CDC_TABLE = "shop.public.orders", "headwater.shop_public_orders__dd"
@@ -31,7 +32,6 @@ CHANGES = [
     """INSERT INTO orders VALUES (5, 'Back', -5.55); DELETE FROM orders WHERE id = 1; INSERT INTO orders VALUES (1, 'Again', 1);
        UPDATE orders SET id = id - 1000 WHERE id > 1020""",
 ]
-AT_END = ExitStack()
 
 
 @cache
@@ -49,7 +49,7 @@ def started() -> tuple[Pipelines, Spark]:
 
 
 @cache
-def sites() -> list[Site]:
+def sites() -> list[WarehousePipelines]:
     return start_sites(AT_END, pipelines().lake.s3)
 
 
@@ -104,7 +104,7 @@ def the_sink_resumes_when_all_its_snapshots_have_expired() -> None:
     for worker in it.workers:
         worker.kill()
     # Now only the table knows the offsets. The broker refuses this until the killed members have left the group.
-    until(lambda: it.command_line("group", "delete", f"connect-iceberg-{it.json.topic}"))
+    eventually(lambda: it.command_line("group", "delete", f"connect-iceberg-{it.json.topic}"), LONG_PATIENCE_S)
     for worker in it.workers:
         worker.start()
     it.write()
@@ -126,7 +126,7 @@ def a_replay_finds_the_rows_in_files_that_spark_wrote() -> None:
 
 @case
 def spark_reads_the_built_in_catalog_after_kills_and_merges() -> None:
-    def prepare(it: Site) -> None:
+    def prepare(it: WarehousePipelines) -> None:
         it.settle()
         it.evolve()
         it.kill_in_commit(it.avro)
@@ -169,7 +169,7 @@ def the_readers_of_the_manual_find_the_rows() -> None:
 @case
 def the_merge_of_the_manual_gives_the_rows_of_the_source() -> None:
     it, spark = started()
-    (create, merge), records = blocks("The current rows of a keyed topic", "sql")[-2:], Records(it.broker, CDC_TOPIC)
+    (create, merge), records = blocks("The current rows of a keyed topic", "sql")[-2:], Records(it.broker.at, CDC_TOPIC)
     it.command_line("topic", "create", CDC_TOPIC, "-p", "1")
     it.configure(CDC_TOPIC, "value_schema_id_prefix")
     server = AT_END.enter_context(Server("postgres"))
@@ -182,7 +182,7 @@ def the_merge_of_the_manual_gives_the_rows_of_the_source() -> None:
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "database.hostname": "127.0.0.1", "topic.prefix": "shop",
         **{f"database.{key}": value for key, value in login.items()}, "value.converter": "io.confluent.connect.avro.AvroConverter"})
     it.arrived(CDC_TABLE, 50)
-    current = until(lambda: statement(it.workers[0], CDC_TOPIC, f"lake.{CDC_TABLE}"))
+    current = eventually(lambda: statement(it.workers[0], CDC_TOPIC, f"lake.{CDC_TABLE}"), LONG_PATIENCE_S)
     spark.run(create.replace("STATEMENT", current))
     for number, changes in enumerate(CHANGES):
         # The topic has one partition, so all changes have arrived once the last one has.
@@ -203,4 +203,4 @@ def spark_logs_in_and_needs_only_read_on_the_topic() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

@@ -5,9 +5,7 @@ HEADWATER_PLATFORM names the program. SEEDS=FROM-TO runs other seeds. CATALOG=re
 """
 import json
 import os
-from contextlib import ExitStack
 from functools import cache
-from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -18,11 +16,10 @@ from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import NoSuchNamespaceError, NoSuchTableError
 from pyiceberg.table import Table
 
-from brokers import FIRST_PORT, Folder
-from connectors.process import PATIENCE_S, Broker, Program, Worker, say, send, until
-from harness import case, equal, main
-from lake.feeds import Records
+from consumers import Records
+from harness import AT_END, LONG_PATIENCE_S, case, equal, eventually, main, say
 from lake.readers import Lake, PyIceberg, Row
+from processes import QUICK_GROUPS, Platform, Registry, Worker, send, temporary_folder
 from values.avro import Avro
 from values.json_formats import JsonSchema, PlainJson
 from values.oracle import Untyped, differences
@@ -34,7 +31,6 @@ FIRST_SEED, LAST_SEED = map(int, os.environ.get("SEEDS", "1-8").split("-"))
 CHANGES, RECORDS, TOPICS = 16, 3, 10
 # Nearly each record of plain JSON changes the table, and so has its own file to read.
 PLAIN_CHANGES = 5
-AT_END = ExitStack()
 
 Record = tuple[bytes, dict[str, Any]]
 
@@ -56,16 +52,15 @@ def read(table: Table) -> dict[int, Row]:
     return {offset: with_nulls(row, files[offset]) for offset, row in rows.items()}
 
 
-class Platform:
+class Tables:
     def __init__(self) -> None:
-        program, folder, port = os.environ["HEADWATER_PLATFORM"], Path(AT_END.enter_context(Folder())), FIRST_PORT + 10
-        self.broker = AT_END.enter_context(Broker(program, folder, FIRST_PORT)).listening()
-        command = [program, "registry", "--bootstrap-server", self.broker.at, "--listen", str(port)]
-        self.registry = AT_END.enter_context(Program("the registry", command, folder, port))
+        folder = AT_END.enter_context(temporary_folder())
+        self.broker = AT_END.enter_context(Platform(folder, QUICK_GROUPS)).serving()
+        self.registry = AT_END.enter_context(Registry(self.broker.at))
         lake = Lake(AT_END) if os.environ.get("CATALOG") == "rest" else None
-        settings = {"schema.registry.url": f"http://127.0.0.1:{port}", "iceberg.refresh.interval.ms": 500,
+        settings = {"schema.registry.url": self.registry.url, "iceberg.refresh.interval.ms": 500,
                     **(lake.settings() if lake else {"iceberg.warehouse": folder / "warehouse"})}
-        self.worker = AT_END.enter_context(Worker([program, "connect"], self.broker, port + 10, "values", settings))
+        self.worker = AT_END.enter_context(Worker(self.broker, "values", settings))
         self.worker.call("GET /connectors")
         self.catalog = PyIceberg(lake).catalogue if lake else RestCatalog("lake", uri=f"http://127.0.0.1:{self.worker.port}/iceberg", auth={"type": "noop"})
         client = {"bootstrap.servers": self.broker.at, "log_level": 0}
@@ -82,12 +77,12 @@ class Platform:
                 raise
 
         body = {"schemaType": spelling.TYPE, "schema": spelling.schema(shape)}
-        return until(attempt) if spelling.TYPE else b""
+        return eventually(attempt, LONG_PATIENCE_S) if spelling.TYPE else b""
 
     def draw(self, topic: str, spelling: Format) -> list[Record]:
         """Records of each version in turn, and then of older versions again."""
         level = spelling.random.choice(["BACKWARD", "BACKWARD", "FORWARD", "NONE"])
-        until(lambda: send(self.registry.port, f"PUT /config/{topic}-value", {"compatibility": level}))
+        eventually(lambda: send(self.registry.port, f"PUT /config/{topic}-value", {"compatibility": level}), LONG_PATIENCE_S)
         versions: list[tuple[bytes, Shape]] = []
         for _ in range(CHANGES if spelling.TYPE else PLAIN_CHANGES):
             shape = spelling.change(versions[-1][1]) if versions else spelling.draw()
@@ -101,23 +96,23 @@ class Platform:
     def check(self, mode: str, topics: dict[str, list[Record]]) -> list[str]:
         """Writes the topics, and gives the first fault of each table."""
         config = {"headwater.iceberg.mode": mode, "headwater.iceberg.target.lag.ms": "1000"}
-        for created in self.admin.create_topics([NewTopic(it, 1, config=config) for it in topics], request_timeout=PATIENCE_S).values():
+        for created in self.admin.create_topics([NewTopic(it, 1, config=config) for it in topics], request_timeout=LONG_PATIENCE_S).values():
             created.result()
         for topic, records in topics.items():
             for data, _ in records:
                 self.producer.produce(topic, data)
-        equal(self.producer.flush(PATIENCE_S), 0, "unsent records")
+        equal(self.producer.flush(LONG_PATIENCE_S), 0, "unsent records")
         faults = [f"{topic}: {fault}" for topic, records in topics.items() if (fault := self.fault(topic, records))]
         for fault in faults:
             say(fault)
-        for deleted in self.admin.delete_topics(list(topics), request_timeout=PATIENCE_S).values():
+        for deleted in self.admin.delete_topics(list(topics), request_timeout=LONG_PATIENCE_S).values():
             deleted.result()
         return faults
 
     def fault(self, topic: str, records: list[Record]) -> str | None:
         def attempt() -> str | None:
             self.worker.must_live()
-            if letters.topic in self.admin.list_topics(timeout=PATIENCE_S).topics and letters.read():
+            if letters.topic in self.admin.list_topics(timeout=LONG_PATIENCE_S).topics and letters.read():
                 return f"a dead letter: {dict(letters.messages[0].headers())['__connect.errors.exception.message']}"
             try:
                 table = self.catalog.load_table(f"headwater.{topic}")
@@ -131,23 +126,23 @@ class Platform:
                     return f"offset {offset}: {found[0]}"
             return None
 
-        letters = Records(self.broker, f"{topic}.iceberg-dlq")
+        letters = Records(self.broker.at, f"{topic}.iceberg-dlq")
         try:
-            return until(attempt)
+            return eventually(attempt, LONG_PATIENCE_S)
         finally:
             letters.consumer.close()
 
 
 @cache
-def platform() -> Platform:
-    return Platform()
+def tables() -> Tables:
+    return Tables()
 
 
 def run_seeds(kind: type[Format]) -> None:
     names, faults = [f"{kind.__name__.lower()}_{seed}" for seed in range(FIRST_SEED, LAST_SEED + 1)], []
     for first in range(0, len(names), TOPICS):
-        topics = {it: platform().draw(it, kind(Random(it))) for it in names[first:first + TOPICS]}
-        faults += platform().check("value_schema_id_prefix" if kind.TYPE else "value_json", topics)
+        topics = {it: tables().draw(it, kind(Random(it))) for it in names[first:first + TOPICS]}
+        faults += tables().check("value_schema_id_prefix" if kind.TYPE else "value_json", topics)
     assert not faults, f"{len(faults)} of {len(names)} seeds fail, such as {faults[0]}"
 
 
@@ -177,8 +172,8 @@ def ids_as_keys_leave_room_for_other_fields() -> None:
     for number in range(3):
         scores, more = {f"user{number}_{it}": it for it in range(1000)}, {f"field{number}": number}
         records.append((json.dumps({"scores": scores, **more}).encode(), {"scores": {key: Untyped(it) for key, it in scores.items()}, **more}))
-    equal(platform().check("value_json", {"ids": records}), [])
+    equal(tables().check("value_json", {"ids": records}), [])
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

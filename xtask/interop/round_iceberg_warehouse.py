@@ -6,19 +6,18 @@ The cases share their tables. HEADWATER_PLATFORM and HEADWATER_CLI name the prog
 from contextlib import ExitStack
 from functools import cache
 
-from connectors.process import Server
-from harness import case, contains, equal, main
+from harness import AT_END, case, contains, equal, main
 from lake import logins
 from lake.replays import Replays
-from lake.warehouse import Site, live_files, on_both, start_sites
+from lake.warehouse import WarehousePipelines, live_files, on_both, start_sites
+from processes import Server
 
-AT_END = ExitStack()
 # The first snapshot of each table.
 FIRST_SNAPSHOTS: set[int] = set()
 
 
 @cache
-def sites() -> list[Site]:
+def sites() -> list[WarehousePipelines]:
     s3 = AT_END.enter_context(Server("s3"))
     s3.start()
     return start_sites(AT_END, s3)
@@ -35,7 +34,7 @@ def readers_log_in_and_need_only_read_on_the_topic() -> None:
 
 @case
 def each_mode_backfills_a_table() -> None:
-    def check(it: Site) -> None:
+    def check(it: WarehousePipelines) -> None:
         it.settle()
         it.check_types()
         tables = [it.pyiceberg.table(feed.table) for feed in it.feeds]
@@ -47,7 +46,7 @@ def each_mode_backfills_a_table() -> None:
 
 @case
 def schema_changes_and_kills_in_commits_and_merges() -> None:
-    def check(it: Site) -> None:
+    def check(it: WarehousePipelines) -> None:
         it.evolve()
         it.write(has_misfits=True)
         it.kill_in_commit(it.avro)
@@ -62,7 +61,7 @@ def schema_changes_and_kills_in_commits_and_merges() -> None:
 
 @case
 def each_dead_letter_becomes_one_row_or_stays() -> None:
-    def check(it: Site) -> None:
+    def check(it: WarehousePipelines) -> None:
         replays = Replays(it)
         replays.fill()
         replays.in_any_order(seed=sites().index(it))
@@ -73,13 +72,13 @@ def each_dead_letter_becomes_one_row_or_stays() -> None:
 
 @case
 def snapshots_expire_and_unused_files_are_removed() -> None:
-    def is_clean(it: Site) -> None:
+    def is_clean(it: WarehousePipelines) -> None:
         for feed in it.feeds:
             table, stored = it.pyiceberg.table(feed.table), it.lake.data_files(feed.table)
             equal({snapshot.snapshot_id for snapshot in table.snapshots()} & FIRST_SNAPSHOTS, set(), f"old snapshots of {feed.table}")
             equal(len(stored ^ live_files(table)), 0, f"unused or missing files of {feed.table}")
 
-    def check(it: Site) -> None:
+    def check(it: WarehousePipelines) -> None:
         it.wait(lambda: is_clean(it))
         it.settle()
 
@@ -98,4 +97,4 @@ def an_outage_of_the_store_is_named_and_loses_nothing() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

@@ -6,16 +6,14 @@ The logs of the nodes and the clients go to the standard error.
 import json
 import operator
 import re
-import signal
 from collections import Counter
-from pathlib import Path
 
-from brokers import Broker, Folder, kcat
-from folders import command_line
-from harness import case, contains, equal, eventually, main, topic
-from java_tools import SCRATCH, reassignment, tool
-from nodes import PORTS, partitions, quorum
-from under_fire import PATIENCE_S, Client, same_records, say, three_nodes
+from brokers import kcat
+from harness import SCRATCH, case, contains, equal, eventually, main, same_records, say, topic
+from java_tools import reassignment, tool
+from processes import VOTERS, Broker, command_line, temporary_folder, write_properties
+from processes.cluster import PATIENCE_S
+from under_fire import Client, own_listener, three_nodes
 
 PER_SECOND = 50
 # The replicas of each partition. Each node leads one partition at first.
@@ -28,10 +26,16 @@ RETRIED = {"NETWORK_EXCEPTION", "NOT_LEADER_OR_FOLLOWER", "NOT_ENOUGH_REPLICAS",
 OWN_FEATURE = "headwater.version"
 
 
-def properties(name, settings):
-    file = Path(SCRATCH.name) / f"{name}.properties"
-    file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-    return str(file)
+def properties(name, *settings):
+    return write_properties(SCRATCH / f"{name}.properties", *settings)
+
+
+def forward(cluster, node, name, *words, command=(), **named):
+    """Runs a tool that reaches only this node. `command` stands before the address, and `words` after it."""
+    found = tool(name, *command, "--bootstrap-server", own_listener(node), *words, **named)
+    say(f"{name} through node {node}: {found}")
+    assert cluster.controller() != node, f"node {node} has become the active controller"
+    return found
 
 
 class Traffic:
@@ -55,7 +59,7 @@ class Traffic:
         self.wait_for_progress()
 
     def partitions(self):
-        return partitions(self.cluster.at, self.name)
+        return self.cluster.partitions(self.name)
 
     def wait_for_replicas(self, replicas):
         """Waits until the partitions have these replicas, and all of them are in sync."""
@@ -67,7 +71,7 @@ class Traffic:
         """Waits until each group has read so many records of each partition."""
         def check():
             for client in self.consumers.values():
-                client.check_alive()
+                client.must_live()
             for group, client in self.consumers.items():
                 found = [len(records) for records in client.records("record_data")]
                 assert all(have >= want for have, want in zip(found, counts)), f"{group} has read {found} of {counts}"
@@ -75,7 +79,7 @@ class Traffic:
 
     def wait_for_progress(self):
         """Waits until each group has read new records of each partition."""
-        self.producer.check_alive()
+        self.producer.must_live()
         equal(self.producer.named("producer_send_error")[:3], [], "failed sends")
         # The margin is larger than the number of acknowledgements that can be on their way.
         self.wait_for_consumers([len(records) + 20 for records in self.producer.records("producer_send_success")])
@@ -93,11 +97,11 @@ class Traffic:
         def sizes():
             return [sum(file.stat().st_size for file in follower.data.glob(f"{self.name}-{one}/*.log")) for one in led]
 
-        self.cluster.running[frozen].process.send_signal(signal.SIGSTOP)
+        self.cluster.running[frozen].freeze()
         before = sizes()
         eventually(lambda: equal(all(map(operator.gt, sizes(), before)), True, "the follower's logs grow"), PATIENCE_S)
-        self.cluster.stop(node, signal.SIGKILL)
-        self.cluster.running[frozen].process.send_signal(signal.SIGCONT)
+        self.cluster.kill(node)
+        self.cluster.running[frozen].thaw()
 
     def kill_and_restart(self, node):
         self.kill_amid_writes(node)
@@ -126,7 +130,7 @@ class Traffic:
 
     def stop_and_judge(self):
         """Gives the number of records."""
-        self.producer.stop()
+        self.producer.end()
         equal(self.producer.named("producer_send_error")[:3], [], "failed sends")
         retried = set(re.findall(r"attempts left\)\. Error: (\w+)", self.producer.said()))
         equal(retried - RETRIED, set(), "errors that the producer retried")
@@ -142,7 +146,7 @@ class Traffic:
         self.wait_for_consumers(counts)
         for group, client in self.consumers.items():
             eventually(lambda: equal(self.committed(group), counts, f"offsets of {group}"), PATIENCE_S)
-            client.stop()
+            client.end()
             equal([one for one in client.named("offsets_committed") if not one["success"]][:3], [], "failed commits")
             for partition, records in enumerate(client.records("record_data")):
                 same_records(records, acknowledged[partition], f"partition {partition} as {group} read it")
@@ -161,7 +165,7 @@ def clients_survive_kills_moves_and_restarts():
         traffic.reassign([[node for node in ids if node != leader] for ids, leader in zip(REPLICAS, leaders)])
         traffic.reassign(REPLICAS)
 
-        for node in PORTS:
+        for node in VOTERS:
             cluster.wait_for_health("--before-stop", str(node))
             cluster.stop(node)
             traffic.wait_for_progress()
@@ -181,23 +185,23 @@ def a_controller_is_removed_and_added():
         through, node = cluster.others()
 
         def metadata_quorum(*words):
-            return cluster.forward(through, "kafka-metadata-quorum", *words)
+            return forward(cluster, through, "kafka-metadata-quorum", *words)
 
         def described():
-            [found] = [one for one in quorum(cluster.at)["members"] if one["id"] == node]
+            [found] = [one for one in cluster.quorum()["members"] if one["id"] == node]
             return found
 
         found = metadata_quorum("remove-controller", "--controller-id", str(node),
                                 "--controller-directory-id", described()["directory_id"])
         contains(found, f"KRaft controller {node} ")
         equal(described()["role"], "observer")
-        equal(voters(metadata_quorum("describe", "--status")), sorted(set(PORTS) - {node}))
+        equal(voters(metadata_quorum("describe", "--status")), sorted(set(VOTERS) - {node}))
 
-        found = metadata_quorum("--command-config", properties("controller", cluster.settings(node)), "add-controller")
+        found = metadata_quorum("--command-config", properties("controller", *cluster.settings(node)), "add-controller")
         contains(found, f"Added controller {node} ")
-        equal(voters(metadata_quorum("describe", "--status")), sorted(PORTS))
+        equal(voters(metadata_quorum("describe", "--status")), sorted(VOTERS))
         # The two nodes that are left elect a leader only if the added one votes.
-        cluster.stop(cluster.controller(), signal.SIGKILL)
+        cluster.kill(cluster.controller())
         eventually(lambda: equal(cluster.controller() in cluster.running, True, "a new leader"), PATIENCE_S)
 
 
@@ -209,7 +213,7 @@ def a_stopped_broker_is_unregistered():
         eventually(lambda: equal(cluster.brokers().get(node), "fenced"), PATIENCE_S)
 
         def unregister(**named):
-            return cluster.forward(through, "kafka-cluster", "--id", str(node), command=["unregister"], **named)
+            return forward(cluster, through, "kafka-cluster", "--id", str(node), command=["unregister"], **named)
 
         contains(unregister(), f"Broker {node} is no longer registered")
         for broker in cluster.running.values():
@@ -231,7 +235,7 @@ def the_active_controller_judges_an_upgrade():
         through = cluster.others()[0]
 
         def features(*words, **named):
-            return cluster.forward(through, "kafka-features", *words, **named)
+            return forward(cluster, through, "kafka-features", *words, **named)
 
         before = levels(features("describe"))
         own = before[OWN_FEATURE]
@@ -246,7 +250,7 @@ def the_active_controller_judges_an_upgrade():
 @case
 def an_upgrade_raises_the_level_of_a_single_node():
     """The setting keeps a new node at the first level."""
-    with Folder() as folder, Broker(folder, "--set", "version.raise.delay.ms=-1").serving() as broker:
+    with temporary_folder() as folder, Broker(folder, "version.raise.delay.ms=-1").serving() as broker:
         def features(*words):
             return tool("kafka-features", "--bootstrap-server", broker.at, *words)
 
@@ -256,4 +260,4 @@ def an_upgrade_raises_the_level_of_a_single_node():
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

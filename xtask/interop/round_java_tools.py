@@ -6,11 +6,10 @@ what the broker wrote.
 import json
 import os
 import re
-import tempfile
 from pathlib import Path
 
 from harness import Skip, bootstrap, case, contains, equal, eventually, main, run, topic
-from java_tools import SCRATCH, at, tool
+from java_tools import at, tool
 
 
 def created(partitions=1, **configs):
@@ -281,4 +280,4 @@ def metadata_quorum():
 
 
 if __name__ == "__main__":
-    main(at_end=SCRATCH.cleanup)
+    main()

@@ -12,14 +12,12 @@ from confluent_kafka import Consumer, KafkaException
 from confluent_kafka.admin import AdminClient
 
 from brokers import kcat, write
-from folders import Kafka
-from harness import PATIENCE_S, case, equal, eventually, main
-from java_tools import SCRATCH
+from harness import PATIENCE_S, case, equal, eventually, main, same_records, say
 from mirrors import GROUPS, QUICK, Mirror, create_topic, kafka_and_broker
 from paid_orders import Orders
-from registry.process import Registry
+from processes import Kafka, Registry
 from systems import Input, java, new_topic, producer
-from under_fire import PARTITIONS, Client, same_records, say, three_nodes
+from under_fire import PARTITIONS, Client, three_nodes
 
 OFTEN = ["--config", "mirror.sync.interval.ms=200"]
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "300", "min.cleanable.dirty.ratio": "0.01"}
@@ -109,15 +107,15 @@ def records_keep_their_offsets_through_kills_on_both_sides() -> None:
         with Mirror(kafka.at, cluster, *OFTEN) as mirror:
             wait_for_progress(mirror)
             # Node 1 also copies topics and offsets.
-            cluster.stop(1, signal.SIGKILL)
+            cluster.kill(1)
             wait_for_progress(mirror)
             say("SIGKILL to Apache Kafka")
-            kafka.__exit__()
+            kafka.kill()
             # A cluster is not healthy while its mirror's source is down.
-            cluster.start(1, health=["--brokers-only"])
-            kafka.__enter__()
+            cluster.start(1, health=("--brokers-only",))
+            kafka.start()
             wait_for_progress(mirror)
-            cluster.stop(2, signal.SIGKILL)
+            cluster.kill(2)
             cluster.start(2)
             wait_for_progress(mirror)
             numbers = load.end()
@@ -151,8 +149,8 @@ def assert_in_sync(at: str, replicas: list[int]) -> None:
 @case
 def an_unclean_election_at_the_source_fails_the_partition() -> None:
     with kafka_and_broker("--nodes", "3", *QUICK) as (source, target):
-        first, second, _ = source.kafka.pids()
-        third = f"127.0.0.1:{source.kafka.port + 20}"
+        first, second, _ = source.pids()
+        third = source.address(3)
         create_topic(source.at, "orders", 1, replica_assignment=[[1, 2]], config={"unclean.leader.election.enable": "true"})
         write(source.at, "orders", 10)
         # A node that has missed its short session is out of sync, and the write does not wait for it.
@@ -230,7 +228,7 @@ def start_java(side: Any, event: str, name: str, *words: str) -> Client:
     client = side.at_end.enter_context(Client(name, "--bootstrap-server", side.at, "--topic", "java", *words))
 
     def check() -> None:
-        client.check_alive()
+        client.must_live()
         assert client.named(event), f"{name} at {side.at} has not printed {event}: {client.said()[-300:]}"
 
     eventually(check)
@@ -277,12 +275,12 @@ class Applications:
         return self.java_consumer.records("record_data") + self.read
 
     def end_consumers(self) -> None:
-        self.java_consumer.stop()
+        self.java_consumer.end()
         self.reading.end()
         self.reader.close()
 
     def end_producers(self) -> None:
-        self.java_producer.stop()
+        self.java_producer.end()
         equal([one for one in self.java_producer.named("producer_send_error") if one["message"] not in CLOSED][:3], [], "failed sends")
         self.writing.end()
         equal(self.writer.flush(PATIENCE_S), 0, "unsent records")
@@ -320,4 +318,4 @@ def java_and_librdkafka_clients_move_across_with_nothing_lost_or_repeated() -> N
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

@@ -7,20 +7,18 @@ import statistics
 import time
 from collections.abc import Callable
 from contextlib import closing
-from types import SimpleNamespace
 from typing import Any
 from urllib.request import urlopen
 
-from confluent_kafka import OFFSET_END, Consumer, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_END, KafkaException, TopicPartition
 
-from brokers import FIRST_PORT, Broker, Folder, write
-from folders import KAFKA, Kafka, command_line
-from harness import PATIENCE_S, case, equal, eventually, main
-from java_tools import SCRATCH
+from brokers import write
+from consumers import consumer
+from harness import PATIENCE_S, case, equal, eventually, main, reach, say
 from mirrors import GROUPS, Mirror, create_topic, kafka_and_broker
+from processes import KAFKA, Broker, Kafka, address_of, command_line, temporary_folder, write_properties
 from systems import System, java, producer
-from under_fire import say
-from workloads import cpu_seconds, wait_for
+from workloads import cpu_seconds
 
 TOPIC, PARTITIONS = "load", 4
 RECORD_BYTES, RECORDS_A_SECOND = 1_000, 20_000
@@ -34,15 +32,10 @@ AUTHORIZER = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.Standa
 INTERNAL_TOPICS = ["checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "offset.storage", "status.storage", "config.storage"]
 
 
-def consumer(at: str) -> Consumer:
-    return Consumer({"bootstrap.servers": at, "broker.address.family": "v4", "group.id": "probe", "enable.auto.commit": False,
-                     "isolation.level": "read_uncommitted"})
-
-
 def delays(at: str) -> str:
     """Reads the new records of one partition."""
     found, end = [], time.monotonic() + DELAY_S
-    with closing(consumer(at)) as reader:
+    with closing(consumer(at, isolation="read_uncommitted")) as reader:
         reader.assign([TopicPartition(TOPIC, 0, OFFSET_END)])
         while time.monotonic() < end:
             message = reader.poll(PATIENCE_S)
@@ -54,20 +47,20 @@ def delays(at: str) -> str:
 
 def measure(name: str, source: Any, at: str, processes: list[Any]) -> float:
     """Loads the source, and gives the CPU seconds of the processes for each GB that arrives at this address."""
-    with closing(consumer(at)) as probe:
+    with closing(consumer(at, isolation="read_uncommitted")) as probe:
         def copied() -> int:
             try:
                 return sum(probe.get_watermark_offsets(TopicPartition(TOPIC, one), PATIENCE_S)[1] for one in range(PARTITIONS))
             except KafkaException as error:
                 raise AssertionError(f"the topic is not copied: {error}") from error
 
-        def reach(count: int) -> tuple[int, float, float]:
+        def clocks_at(count: int) -> tuple[int, float, float]:
             """Asks seldom, because each request costs the target time."""
             def seldom() -> int:
                 time.sleep(0.5)
                 return copied()
 
-            return wait_for(load, seldom, count), sum(map(cpu_seconds, processes)), time.monotonic()
+            return reach(seldom, count, load.wait_until), sum(map(cpu_seconds, processes)), time.monotonic()
 
         write(source.at, TOPIC, 1)
         eventually(lambda: equal(TOPIC in probe.list_topics(timeout=PATIENCE_S).topics, True, "whether the topic is copied"))
@@ -76,8 +69,8 @@ def measure(name: str, source: Any, at: str, processes: list[Any]) -> float:
                                "--command-property", f"bootstrap.servers={source.at}",
                                "--num-records", str(10**9), "--record-size", str(RECORD_BYTES),
                                "--throughput", str(RECORDS_A_SECOND)], None)
-        first, cpu_before, began = reach(WARM_UP_S * RECORDS_A_SECOND)
-        last, cpu_after, ended = reach(first + CPU_S * RECORDS_A_SECOND)
+        first, cpu_before, began = clocks_at(WARM_UP_S * RECORDS_A_SECOND)
+        last, cpu_after, ended = clocks_at(first + CPU_S * RECORDS_A_SECOND)
     gb = (last - first) * RECORD_BYTES / 1e9
     cost = (cpu_after - cpu_before) / gb
     say(f"figure: {name}: {cost:.2f} s of CPU for each GB, at {1000 * gb / (ended - began):.1f} MB/s")
@@ -95,20 +88,18 @@ def our_cost() -> float:
 
 def mirror_makers_cost() -> float:
     with kafka_and_broker(*GROUPS) as (source, _):
-        target = source.at_end.enter_context(Kafka(source.folder / "target", *GROUPS, port=FIRST_PORT + 11))
+        target = source.at_end.enter_context(Kafka(source.folder / "target", *GROUPS, name="target"))
         create_topic(source.at, TOPIC, PARTITIONS)
         settings = {"clusters": "a,b", "a.bootstrap.servers": source.at, "b.bootstrap.servers": target.at,
                     "a->b.enabled": "true", "a->b.topics": TOPIC, "b->a.emit.heartbeats.enabled": "false",
                     "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
                     "replication.factor": 1, **{f"{name}.replication.factor": 1 for name in INTERNAL_TOPICS}}
-        file = source.folder / "mirror-maker.properties"
-        file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        file = write_properties(source.folder / "mirror-maker.properties", settings)
         # The optimising compiler stays on.
         words = [word for word in java(source, "mirror-maker") if not word.startswith("-XX:")]
         maker = System(source, [*words, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
                                 "org.apache.kafka.connect.mirror.MirrorMaker", file], None)
-        broker = SimpleNamespace(process=SimpleNamespace(pid=target.pids()[0]))
-        return measure("MirrorMaker 2 and its target", source, target.at, [maker, broker])
+        return measure("MirrorMaker 2 and its target", source, target.at, [maker, target])
 
 
 @case
@@ -127,7 +118,7 @@ def fill_partitions(source: Any, partitions: int) -> None:
 
 def await_records(mirror: Mirror, count: int) -> None:
     """Waits as long as the copy grows."""
-    wait_for(SimpleNamespace(wait_until=eventually), lambda: sum(mirror.ends().values()), count)
+    reach(lambda: sum(mirror.ends().values()), count)
 
 
 @case
@@ -136,7 +127,7 @@ def a_cut_over_of_1000_partitions() -> None:
         fill_partitions(source, MANY_PARTITIONS)
         # A fence would lock everyone out of a topic that has no other ACL.
         command_line("-b", source.at, "acl", "add", "User:*", "all", "topic", TOPIC)
-        with closing(consumer(source.at)) as reader:
+        with closing(consumer(source.at, isolation="read_uncommitted")) as reader:
             offsets = [TopicPartition(TOPIC, one, 1) for one in range(MANY_PARTITIONS)]
             reader.commit(offsets=offsets, asynchronous=False)
         with Mirror(source.at, target) as mirror:
@@ -153,15 +144,14 @@ def a_cut_over_of_1000_partitions() -> None:
 def an_idle_mirror_of_2000_partitions() -> None:
     with kafka_and_broker(*GROUPS) as (source, target):
         fill_partitions(source, IDLE_PARTITIONS)
-        kafka = SimpleNamespace(process=SimpleNamespace(pid=source.kafka.pids()[0]))
 
         def idle(name: str, wait: Callable[[float], object]) -> None:
             wait(WARM_UP_S)
-            before = cpu_seconds(kafka)
+            before = cpu_seconds(source)
             wait(IDLE_S)
-            say(f"figure: with {name}, the source needs {cpu_seconds(kafka) - before:.2f} s of CPU in {IDLE_S} s")
+            say(f"figure: with {name}, the source needs {cpu_seconds(source) - before:.2f} s of CPU in {IDLE_S} s")
 
-        with closing(consumer(source.at)) as reader:
+        with closing(consumer(source.at, isolation="read_uncommitted")) as reader:
             reader.assign([TopicPartition(TOPIC, one, 1) for one in range(IDLE_PARTITIONS)])
             idle("an idle librdkafka consumer", lambda seconds: equal(reader.poll(seconds), None, "a record"))
         member = System(source, [KAFKA, "tool", "kafka-console-consumer", "--bootstrap-server", source.at, "--topic", TOPIC,
@@ -190,9 +180,9 @@ def write_mb(site: Any, count: int) -> int:
 
 @case
 def a_failback_of_10_gb() -> None:
-    metrics = f"127.0.0.1:{FIRST_PORT + 2}"
-    with (Folder() as first, Broker(first, "--set", f"metrics.listener={metrics}").serving() as primary,
-          Folder() as second, Broker(second, port=FIRST_PORT + 1).serving() as standby):
+    metrics = address_of("metrics")
+    with (temporary_folder() as first, Broker(first, f"metrics.listener={metrics}").serving() as primary,
+          temporary_folder() as second, Broker(second, name="standby").serving() as standby):
         create_topic(primary.at, TOPIC, PARTITIONS)
         with Mirror(primary.at, standby) as mirror:
             records = write_mb(primary, TOPIC_MB)
@@ -212,4 +202,4 @@ def a_failback_of_10_gb() -> None:
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

@@ -10,36 +10,31 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from connectors.process import Server, say
-from harness import case, main
+from harness import AT_END, case, equal, eventually, main, numbers_in, say
 from pipelines.databases import ENGINES
 from pipelines.pipeline import Pipeline
 from pipelines.plan import KILLS, Plan
-from pipelines.process import Platform
+from pipelines.process import DefaultPlatform
 from pipelines.views import Views, check, engine_of
+from processes import Server
 
 # So many seeds share a platform and its kills.
 BATCH_SEEDS, BATCH_TREES = 5, 10
 LIMITS = {"postgres": ("--max_connections=300", "--max_replication_slots=30", "--max_wal_senders=30")}
 STEP_LETTERS_MAX = 300
 OPEN_TRANSACTION_WAIT_S = 15
-AT_END = ExitStack()
-
-
-def numbers(text: str) -> list[int]:
-    return list(range(*map(int, text.split("..")))) if ".." in text else [int(it) for it in text.split(",")]
 
 
 def seeds() -> list[int]:
-    return numbers(os.environ.get("SEEDS", "0..0" if "TREES" in os.environ else "1..4"))
+    return numbers_in(os.environ.get("SEEDS", "0..0" if "TREES" in os.environ else "1..4"))
 
 
 def tree_seeds() -> list[int]:
-    return numbers(os.environ.get("TREES", os.environ.get("SEEDS", "0..10")))
+    return numbers_in(os.environ.get("TREES", os.environ.get("SEEDS", "0..10")))
 
 
 @cache
@@ -51,12 +46,10 @@ def server(engine: str) -> Server:
 
 def await_open_transaction(pipelines: list[Pipeline]) -> None:
     """The kill should abort records of SQL. A seed is valid without that, so the wait has a limit."""
-    end = time.monotonic() + OPEN_TRANSACTION_WAIT_S
-    while not any(it.has_open_transaction() for it in pipelines):
-        if time.monotonic() > end:
-            say("no transaction is open")
-            return
-        time.sleep(0.2)
+    try:
+        eventually(lambda: equal(any(it.has_open_transaction() for it in pipelines), True), OPEN_TRANSACTION_WAIT_S, pause_s=0.2)
+    except AssertionError:
+        say("no transaction is open")
 
 
 @cache
@@ -68,7 +61,7 @@ def play(batch: tuple[int, ...]) -> dict[int, Pipeline]:
         folder = Path(at_end.enter_context(TemporaryDirectory(dir=server(plans[0].engine).folder)))
         databases = at_end.enter_context(ExitStack())
         pool = ThreadPoolExecutor(len(plans))
-        platform = at_end.enter_context(Platform(folder)).serving()
+        platform = at_end.enter_context(DefaultPlatform(folder)).serving()
         pipelines = [Pipeline(plan, platform, ports) for plan in plans]
         for pipeline in pipelines:
             databases.callback(pipeline.shop.drop)
@@ -104,20 +97,16 @@ def play(batch: tuple[int, ...]) -> dict[int, Pipeline]:
     return dict(zip(batch, pipelines))
 
 
-def add_case(seed: int, batch: tuple[int, ...]) -> None:
-    def run() -> None:
-        pipeline = play(batch)[seed]
-        checker = pipeline.checker
-        print(f"{pipeline.plan.describe()}; {len(checker.targets)} results, of which {len(checker.excused)} differ after an undeliverable change")
-        if checker.failures:
-            for step in pipeline.history:
-                print(f"  {step if len(seeds()) == 1 else step[:STEP_LETTERS_MAX]}")
-            for name, lines in checker.failures.items():
-                print(f"seed {seed}, wrong: {name}", *lines, sep="\n    ")
-            raise AssertionError(f"repeat it with SEEDS={seed}: " + "; ".join(f"{name}: {lines[-1]}" for name, lines in checker.failures.items()))
-
-    run.__name__ = f"seed_{seed}"
-    case(run)
+def judge_seed(seed: int, batch: tuple[int, ...]) -> None:
+    pipeline = play(batch)[seed]
+    checker = pipeline.checker
+    print(f"{pipeline.plan.describe()}; {len(checker.targets)} results, of which {len(checker.excused)} differ after an undeliverable change")
+    if checker.failures:
+        for step in pipeline.history:
+            print(f"  {step if len(seeds()) == 1 else step[:STEP_LETTERS_MAX]}")
+        for name, lines in checker.failures.items():
+            print(f"seed {seed}, wrong: {name}", *lines, sep="\n    ")
+        raise AssertionError(f"repeat it with SEEDS={seed}: " + "; ".join(f"{name}: {lines[-1]}" for name, lines in checker.failures.items()))
 
 
 @cache
@@ -127,7 +116,7 @@ def play_trees(batch: tuple[int, ...]) -> dict[int, Views]:
         folder = Path(at_end.enter_context(TemporaryDirectory(dir=server("postgres").folder)))
         databases = at_end.enter_context(ExitStack())
         pool = ThreadPoolExecutor(len(batch))
-        platform = at_end.enter_context(Platform(folder)).serving()
+        platform = at_end.enter_context(DefaultPlatform(folder)).serving()
         played = [Views(seed, platform, ports) for seed in batch]
         # Each DROP DATABASE waits for a checkpoint, so they run together.
         databases.callback(lambda: list(ThreadPoolExecutor(2 * len(batch)).map(lambda it: it.drop(), [it for views in played for it in (views.shop, views.copy)])))
@@ -156,24 +145,20 @@ def play_trees(batch: tuple[int, ...]) -> dict[int, Views]:
     return dict(zip(batch, played))
 
 
-def add_trees_case(seed: int, batch: tuple[int, ...]) -> None:
-    def run() -> None:
-        views = play_trees(batch)[seed]
-        print(views.describe())
-        if failures := {name: lines for name, lines in [("the seed", views.failure), *((it.name, it.failure) for it in views.views)] if lines}:
-            if len(tree_seeds()) == 1:
-                print(*(f"  {it}" for it in views.history), sep="\n")
-            for name, lines in failures.items():
-                print(f"trees {seed}, wrong: {name}", *lines, sep="\n    ")
-            raise AssertionError(f"repeat it with TREES={seed}: " + "; ".join(f"{name}: {lines[-1]}" for name, lines in failures.items()))
-
-    run.__name__ = f"trees_{seed}"
-    case(run)
+def judge_trees(seed: int, batch: tuple[int, ...]) -> None:
+    views = play_trees(batch)[seed]
+    print(views.describe())
+    if failures := {name: lines for name, lines in [("the seed", views.failure), *((it.name, it.failure) for it in views.views)] if lines}:
+        if len(tree_seeds()) == 1:
+            print(*(f"  {it}" for it in views.history), sep="\n")
+        for name, lines in failures.items():
+            print(f"trees {seed}, wrong: {name}", *lines, sep="\n    ")
+        raise AssertionError(f"repeat it with TREES={seed}: " + "; ".join(f"{name}: {lines[-1]}" for name, lines in failures.items()))
 
 
 if __name__ == "__main__":
-    for add, chosen, size in [(add_case, seeds(), BATCH_SEEDS), (add_trees_case, tree_seeds(), BATCH_TREES)]:
+    for name, judge, chosen, size in [("seed", judge_seed, seeds(), BATCH_SEEDS), ("trees", judge_trees, tree_seeds(), BATCH_TREES)]:
         for place, number in enumerate(chosen):
             first = place - place % size
-            add(number, tuple(chosen[first:first + size]))
-    main(AT_END.close)
+            case(partial(judge, number, tuple(chosen[first:first + size])), f"{name}_{number}")
+    main()

@@ -9,15 +9,15 @@ import resource
 import signal
 import socket
 import subprocess
-from pathlib import Path
 
-from brokers import FIRST_PORT, Broker, Folder, kcat, read, write
+from brokers import kcat, read, write
 from harness import PATIENCE_S, Skip, case, contains, equal, eventually, main, topic
+from processes import Broker, temporary_folder
 
 
 @case
 def says_where_it_listens_and_stores():
-    with Folder() as folder, Broker(folder).serving() as broker:
+    with temporary_folder() as folder, Broker(folder).serving() as broker:
         eventually(lambda: contains(broker.said(), f"127.0.0.1:{broker.port}", f"{folder}/data"))
         equal(broker.stop(), 0)
         # Hints are for a terminal alone.
@@ -27,7 +27,7 @@ def says_where_it_listens_and_stores():
 @case
 def a_second_start_finds_everything():
     for number in [signal.SIGTERM, signal.SIGINT]:
-        with Folder() as folder:
+        with temporary_folder() as folder:
             name = topic()
             with Broker(folder).serving() as broker:
                 write(broker.at, name, 1000)
@@ -41,7 +41,7 @@ def a_second_start_finds_everything():
 
 @case
 def what_was_acknowledged_survives_a_kill():
-    with Folder() as folder:
+    with temporary_folder() as folder:
         name, wanted = topic(), 0
         for turn in range(3):
             with Broker(folder).serving() as broker:
@@ -56,7 +56,7 @@ def what_was_acknowledged_survives_a_kill():
 
 @case
 def a_kill_in_the_middle_of_writing_loses_nothing_acknowledged():
-    with Folder() as folder:
+    with temporary_folder() as folder:
         name = topic()
         with Broker(folder).serving() as broker:
             write(broker.at, name, 1)
@@ -81,7 +81,7 @@ def a_kill_in_the_middle_of_writing_loses_nothing_acknowledged():
 
 @case
 def deleted_topics_stay_deleted():
-    with Folder() as folder:
+    with temporary_folder() as folder:
         name = topic()
         with Broker(folder).serving() as broker:
             write(broker.at, name, 10)
@@ -89,53 +89,53 @@ def deleted_topics_stay_deleted():
             client = AdminClient({"bootstrap.servers": broker.at})
             client.delete_topics([name])[name].result(PATIENCE_S)
             broker.stop(signal.SIGKILL)
-        with Broker(folder, "--set", "auto.create.topics.enable=false").serving() as broker:
+        with Broker(folder, "auto.create.topics.enable=false").serving() as broker:
             assert name not in kcat(broker.at, "-L"), "it came back"
             equal(broker.stop(), 0)
 
 
 @case
 def a_folder_belongs_to_one_broker():
-    with Folder() as folder, Broker(folder).serving():
-        with Broker(folder, port=FIRST_PORT + 1) as second:
+    with temporary_folder() as folder, Broker(folder).serving():
+        with Broker(folder, name="second") as second:
             assert second.process.wait(PATIENCE_S) not in [0, 101], second.said()
             contains(second.said(), "in use by another")
 
 
 @case
 def a_port_in_use_is_named():
-    with Folder() as folder, Folder() as other, Broker(folder).serving() as first:
-        with Broker(other, port=first.port) as second:
+    with temporary_folder() as folder, temporary_folder() as other, Broker(folder).serving() as first:
+        with Broker(other) as second:
             assert second.process.wait(PATIENCE_S) not in [0, 101], second.said()
             contains(second.said(), str(first.port))
 
 
 @case
 def an_unknown_key_is_answered_with_the_nearest():
-    with Folder() as folder:
-        with Broker(folder, "--set", "log.retention.mss=1", "--check", "--strict") as broker:
+    with temporary_folder() as folder:
+        with Broker(folder, "log.retention.mss=1", flags=["--check", "--strict"]) as broker:
             assert broker.process.wait(PATIENCE_S) not in [0, 101]
             contains(broker.said(), "log.retention.mss", "log.retention.ms")
-        with Broker(folder, "--set", "log.retention.mss=1").serving() as broker:
+        with Broker(folder, "log.retention.mss=1").serving() as broker:
             equal(broker.stop(), 0)
             contains(broker.said(), "log.retention.mss", "log.retention.ms")
 
 
 @case
 def a_good_configuration_is_checked_and_left_alone():
-    with Folder() as folder, Broker(folder, "--check") as broker:
+    with temporary_folder() as folder, Broker(folder, flags=["--check"]) as broker:
         equal(broker.process.wait(PATIENCE_S), 0, broker.said())
-        assert not (Path(folder) / "data").exists(), "--check made a folder"
+        assert not (folder / "data").exists(), "--check made a folder"
 
 
 @case
 def kafkas_own_file_is_taken():
-    with Folder() as folder:
-        file = Path(folder) / "server.properties"
+    with temporary_folder() as folder:
+        file = folder / "server.properties"
         file.write_text("process.roles=broker,controller\nnode.id=7\nnum.network.threads=3\nnum.partitions=2\n"
                         "controller.quorum.bootstrap.servers=localhost:9093\n"
                         "log.retention.hours=168\noffsets.topic.replication.factor=1\n")
-        with Broker(folder, "--config", str(file)).serving() as broker:
+        with Broker(folder, flags=["--config", file]).serving() as broker:
             contains(kcat(broker.at, "-L"), "broker 7 at")
             write(broker.at, "two", 1)
             contains(kcat(broker.at, "-L", "-t", "two"), 'topic "two" with 2 partitions')
@@ -144,7 +144,7 @@ def kafkas_own_file_is_taken():
 
 @case
 def garbage_costs_nothing():
-    with Folder() as folder, Broker(folder).serving() as broker:
+    with temporary_folder() as folder, Broker(folder).serving() as broker:
         for bytes_sent in [b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 64, b"\x7f\xff\xff\xff" + b"x" * 100,
                            b"\x00\x00\x00\x00", b"\x00\x00\x00\x08\x00\x12\x7f\xff\x00\x00\x00\x01",
                            b"\x00\x00\x00\x0a\x03\xe7\x00\x00\x00\x00\x00\x01\xff\xff"]:
@@ -171,7 +171,7 @@ def ten_thousand_connections_do_nothing():
     if most < 11_000:
         raise Skip(f"only {most} open files are allowed")
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    with Folder() as folder, Broker(folder).serving() as broker:
+    with temporary_folder() as folder, Broker(folder).serving() as broker:
         # From several loopback addresses, as one has not so many ports to give.
         connections = [socket.create_connection(("127.0.0.1", broker.port), source_address=(f"127.0.1.{n % 4 + 1}", 0))
                        for n in range(10_000)]
@@ -186,7 +186,7 @@ def ten_thousand_connections_do_nothing():
 
 @case
 def claimed_lengths_cost_nothing():
-    with Folder() as folder, Broker(folder).serving() as broker:
+    with temporary_folder() as folder, Broker(folder).serving() as broker:
         connections = []
         for _ in range(200):
             connections.append(socket.create_connection(("127.0.0.1", broker.port)))
@@ -203,7 +203,7 @@ def claimed_lengths_cost_nothing():
 def a_batch_that_swells_costs_bounded_memory():
     from confluent_kafka import Producer
     from confluent_kafka.admin import AdminClient, NewTopic
-    with Folder() as folder, Broker(folder).serving() as broker:
+    with temporary_folder() as folder, Broker(folder).serving() as broker:
         base = {"bootstrap.servers": broker.at, "broker.address.family": "v4"}
         name, admin = topic(), AdminClient(base)
         # The broker must unpack what it stores in another codec.
@@ -222,8 +222,8 @@ def a_batch_that_swells_costs_bounded_memory():
 
 @case
 def a_full_disk_is_an_error_and_loses_nothing():
-    with Folder() as folder:
-        data = Path(folder) / "data"
+    with temporary_folder() as folder:
+        data = folder / "data"
         data.mkdir()
         mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", str(data)], capture_output=True)
         if mounted.returncode != 0:

@@ -24,11 +24,10 @@ from confluent_kafka.schema_registry import (
 )
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 
-from brokers import Broker, Folder
-from harness import PATIENCE_S, bootstrap, case, contains, equal, main, raises, topic
+from harness import AT_END, PATIENCE_S, bootstrap, case, contains, equal, main, raises, topic
+from processes import Broker, Registry, temporary_folder
 from registry import peers
 from registry.peers import PEERS, Job, Reference, context, create, receive, send
-from registry.process import Registry
 
 SCHEMAS = peers.HERE / "schemas"
 
@@ -59,7 +58,7 @@ SAMPLES = {
 @functools.cache
 def registry() -> Registry:
     # A change may take a session and 10 s, which then outlasts the stalls of a busy machine.
-    return Registry(bootstrap(), "kafkagroup.session.timeout.ms=45000", "kafkastore.timeout.ms=45000")
+    return AT_END.enter_context(Registry(bootstrap(), "kafkagroup.session.timeout.ms=45000", "kafkastore.timeout.ms=45000"))
 
 
 def url() -> str:
@@ -244,7 +243,7 @@ def a_validating_broker_accepts_only_the_schemas_of_the_topic() -> None:
     name = topic()
     good = AvroSerializer(client(), record("Validated"))({"a": 1}, context(name))
     of_other_topic = AvroSerializer(client(), record("Foreign"))({"a": 1}, context(topic()))
-    with Folder() as folder, Broker(folder, "--set", f"confluent.schema.registry.url={url()}").serving() as broker:
+    with temporary_folder() as folder, Broker(folder, f"confluent.schema.registry.url={url()}").serving() as broker:
         admin, producer = AdminClient({"bootstrap.servers": broker.at}), Producer({"bootstrap.servers": broker.at})
         admin.create_topics([NewTopic(name, 1, 1, config={"confluent.value.schema.validation": "true"})])[name].result(PATIENCE_S)
         results: list[object] = []
@@ -338,5 +337,5 @@ def a_restart_keeps_everything() -> None:
 
 
 if __name__ == "__main__":
-    with registry():
-        main(registry().kill)
+    registry()
+    main()

@@ -8,10 +8,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from brokers import CLI, Broker, Folder
-from harness import PATIENCE_S, bootstrap, case, equal, eventually, main, run, topic
+from harness import PATIENCE_S, bootstrap, case, equal, main, run, topic
+from processes import CLI, Broker, Registry, exchange, temporary_folder
 from registry import peers
-from registry.process import Registry, exchange
 
 SCHEMAS, VERSIONS = 10_000, 5
 STARTS, LOOKUPS, REGISTRATIONS = 5, 50_000, 1_000
@@ -35,17 +34,8 @@ def schema(number: int) -> tuple[str, str]:
 
 
 def start() -> Registry:
+    """Stop it cleanly. After a kill the next registry would wait for the end of this one's session."""
     return Registry(bootstrap(), f"kafkastore.topic={STORE}", f"schema.registry.group.id={STORE}")
-
-
-def stop(registry: Registry) -> None:
-    """After a kill the next registry would wait for the end of this one's session."""
-    registry.process.terminate()
-    registry.process.wait(PATIENCE_S)
-
-
-def leading(registry: Registry) -> None:
-    eventually(lambda: equal(registry.leads(), True, "whether the registry leads"))
 
 
 def fill(numbers: range) -> None:
@@ -69,11 +59,9 @@ def cpu_seconds(pid: int) -> float:
 def seconds_to_load() -> float:
     began = time.monotonic()
     with start() as registry:
-        while registry.send(f"/schemas/ids/{SCHEMAS}")[0] != 200:
-            assert time.monotonic() < began + PATIENCE_S, "the registry does not answer"
-            time.sleep(0.002)
+        registry.wait_until(lambda: registry.call(f"/schemas/ids/{SCHEMAS}"), pause_s=0.002)
         seconds = time.monotonic() - began
-        stop(registry)
+        registry.stop()
         return seconds
 
 
@@ -95,21 +83,21 @@ def registrations_a_second(registry: Registry, first: int, clients: int) -> floa
 def costs() -> None:
     peers.go_program()
     with start() as registry:
-        leading(registry)
-        print(f"empty: {registry.memory_mb():.1f} MB resident")
-        stop(registry)
+        registry.leading()
+        print(f"empty: {registry.memory_mb('VmRSS'):.1f} MB resident")
+        registry.stop()
     fill(range(SCHEMAS))
     size = statistics.mean(len(schema(number)[1]) for number in range(SCHEMAS))
     times = sorted(seconds_to_load() for _ in range(STARTS))
     print(f"start with {SCHEMAS} schemas of {size:.0f} bytes: median {statistics.median(times):.3f} s, {times[0]:.3f} to {times[-1]:.3f} s")
     with start() as registry:
-        leading(registry)
-        print(f"loaded: {registry.memory_mb():.1f} MB resident")
+        registry.leading()
+        print(f"loaded: {registry.memory_mb('VmRSS'):.1f} MB resident")
         ms = peers.go("time", registry.url, {"ids": SCHEMAS, "requests": LOOKUPS})
         print(f"a schema by id, {LOOKUPS} times: p50 {ms['p50']:.3f} ms, p99 {ms['p99']:.3f} ms, at most {ms['max']:.3f} ms")
         for first, clients in [(SCHEMAS, 1), (SCHEMAS + REGISTRATIONS, 5)]:
             print(f"registrations over {clients} connections: {registrations_a_second(registry, first, clients):.0f} a second")
-        print(f"at the end: {registry.memory_mb():.1f} MB resident")
+        print(f"at the end: {registry.memory_mb('VmRSS'):.1f} MB resident")
 
 
 @case
@@ -118,17 +106,17 @@ def a_registration_among_many_schemas() -> None:
     first = 2 * SCHEMAS
     for count in [SCHEMAS, 9 * SCHEMAS]:
         with start() as registry:
-            leading(registry)
-            stop(registry)
+            registry.leading()
+            registry.stop()
         fill(range(first, first + count))
         with start() as registry:
-            leading(registry)
-            before = cpu_seconds(registry.process.pid)
+            registry.leading()
+            before = cpu_seconds(registry.pid)
             registrations_a_second(registry, first + count, 8)
-            ms = (cpu_seconds(registry.process.pid) - before) / REGISTRATIONS * 1000
+            ms = (cpu_seconds(registry.pid) - before) / REGISTRATIONS * 1000
             schemas = registry.send("/metrics")[1].split("\nheadwater_registry_schemas ")[1].split()[0]
             print(f"a registration by one of 8 clients, up to {schemas} schemas: {ms:.2f} ms of CPU time")
-            stop(registry)
+            registry.stop()
         first += count + REGISTRATIONS
 
 
@@ -149,7 +137,7 @@ def one_batch(broker: Broker, size: int, codec: str, batch_size: int) -> bytes:
 def cpu_for(broker: Broker, name: str, batch: bytes, requests: int) -> float:
     """Sends the batch again and again, with Produce of version 7 and acks=all."""
     head = struct.pack(f">hhihhhiih{len(name)}siii", 0, 7, 1, 0, -1, -1, 30_000, 1, len(name), name.encode(), 1, 0, len(batch))
-    frame, before = (len(head) + len(batch)).to_bytes(4) + head + batch, cpu_seconds(broker.process.pid)
+    frame, before = (len(head) + len(batch)).to_bytes(4) + head + batch, cpu_seconds(broker.pid)
     with socket.create_connection(("127.0.0.1", broker.port), PATIENCE_S) as connection, connection.makefile("rb") as answers:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for number in range(requests + IN_FLIGHT - 1):
@@ -157,17 +145,17 @@ def cpu_for(broker: Broker, name: str, batch: bytes, requests: int) -> float:
                 connection.sendall(frame)
             if number >= IN_FLIGHT - 1:
                 equal(answers.read(int.from_bytes(answers.read(4)))[18 + len(name):][:2], b"\0\0", "the error code")
-    return cpu_seconds(broker.process.pid) - before
+    return cpu_seconds(broker.pid) - before
 
 
 @case
 def validation() -> None:
     own = topic("schemas")
     with Registry(bootstrap(), f"kafkastore.topic={own}", f"schema.registry.group.id={own}") as registry:
-        leading(registry)
+        registry.leading()
         registry.call("/subjects/checked-value/versions", {"schema": '"string"'})
         for size, codec, batch_size, requests in BATCHES:
-            with Folder() as folder, Broker(folder, "--set", f"confluent.schema.registry.url={registry.url}").serving() as broker:
+            with temporary_folder() as folder, Broker(folder, f"confluent.schema.registry.url={registry.url}").serving() as broker:
                 batch = one_batch(broker, size, codec, batch_size)
                 run([CLI, "topic", "create", "checked", "--config", "confluent.value.schema.validation=true", "-b", broker.at])
                 run([CLI, "topic", "create", "default", "-b", broker.at])

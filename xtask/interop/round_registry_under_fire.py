@@ -3,10 +3,8 @@
 The registries take further settings from the environment, such as SCHEMA_REGISTRY_KAFKASTORE_FENCING=none.
 """
 import json
-import os
 import random
 import signal
-import sys
 import threading
 import time
 from collections import Counter, defaultdict
@@ -14,9 +12,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import pairwise
 
-from brokers import BINARY, FIRST_PORT, Broker, Folder
-from harness import PATIENCE_S, case, equal, eventually, main, run
-from registry.process import Registry
+from harness import case, equal, eventually, main, say
+from processes import BROKER, Broker, Kafka, Registry, temporary_folder
 
 CLIENTS, REGISTRATIONS = 5, 1_000
 SESSION_MS = 2_000
@@ -27,30 +24,9 @@ REQUEST_S = 3
 BLOWS = ["kill leader", "freeze leader", "kill follower", "kill leader", "kill broker", "freeze leader", "stop leader", "kill leader",
          "freeze leader"]
 SHARE = REGISTRATIONS // (len(BLOWS) + 1)
-AT = f"127.0.0.1:{FIRST_PORT}"
 
 # A subject, the text of a schema, and its id.
 Registration = tuple[str, str, int]
-
-
-class Kafka:
-    """Our broker, or Apache Kafka if the round has no binary of ours."""
-
-    def __init__(self, folder: str) -> None:
-        self.folder = folder
-        self.start()
-
-    def start(self) -> None:
-        if BINARY:
-            self.ours = Broker(self.folder, *(word for setting in BROKER_SETTINGS for word in ("--set", setting))).serving()
-        else:
-            run([os.environ["APACHE_KAFKA"], "start", "--dir", self.folder, "--port", str(FIRST_PORT), *BROKER_SETTINGS], timeout=120)
-
-    def kill(self) -> None:
-        if BINARY:
-            self.ours.__exit__()
-        else:
-            run([os.environ["APACHE_KAFKA"], "stop", "--kill", self.folder])
 
 
 def registration(client: int, step: int) -> tuple[str, str]:
@@ -88,13 +64,13 @@ class Clients:
                 time.sleep(0.05)
 
     def wait_for(self, count: int) -> None:
-        end = time.monotonic() + PATIENCE_S
-        while len(self.acknowledged) < count:
+        def check() -> None:
             for client in self.running:
-                if client.done():
-                    client.result()
-            assert time.monotonic() < end, f"only {len(self.acknowledged)} of {count} registrations were acknowledged"
-            time.sleep(0.001)
+                if client.done() and (error := client.exception()):
+                    raise RuntimeError(f"a client has failed: {error!r}")
+            assert len(self.acknowledged) >= count, f"only {len(self.acknowledged)} of {count} registrations were acknowledged"
+
+        eventually(check, pause_s=0.001)
 
     def end(self) -> None:
         self.ended.set()
@@ -111,21 +87,23 @@ def leader_of(registries: list[Registry]) -> Registry:
     return found
 
 
-def strike(blow: str, leader: Registry, registries: list[Registry], kafka: Kafka) -> None:
+def strike(blow: str, leader: Registry, registries: list[Registry], kafka: Broker | Kafka) -> None:
     """A leader comes back only when another registry leads."""
     others = [registry for registry in registries if registry is not leader]
     if blow == "kill broker":
         kafka.kill()
         kafka.start()
+        if isinstance(kafka, Broker):
+            kafka.serving()
     elif blow == "kill follower":
         others[0].kill()
         others[0].start()
     elif blow == "freeze leader":
-        leader.process.send_signal(signal.SIGSTOP)
+        leader.freeze()
         leader_of(others)
     else:
-        leader.process.send_signal(signal.SIGKILL if blow == "kill leader" else signal.SIGTERM)
-        equal(leader.process.wait(PATIENCE_S), -signal.SIGKILL if blow == "kill leader" else 0, "the leader's exit status")
+        number = signal.SIGKILL if blow == "kill leader" else signal.SIGTERM
+        equal(leader.stop(number), -number if blow == "kill leader" else 0, "the leader's exit status")
         leader_of(others)
         leader.start()
 
@@ -152,10 +130,10 @@ def check(registry: Registry, acknowledged: list[Registration]) -> list[tuple[st
 
 @case
 def no_id_is_given_twice_and_none_is_lost() -> None:
-    with Folder() as folder, ExitStack() as at_end:
-        kafka = Kafka(folder)
-        at_end.callback(kafka.kill)
-        registries = [at_end.enter_context(Registry(AT, *REGISTRY_SETTINGS, number=number)) for number in range(3)]
+    with temporary_folder() as folder, ExitStack() as at_end:
+        kafka: Broker | Kafka = Broker(folder, *BROKER_SETTINGS).serving() if BROKER else Kafka(folder / "kafka", *BROKER_SETTINGS)
+        at_end.enter_context(kafka)
+        registries = [at_end.enter_context(Registry(kafka.at, *REGISTRY_SETTINGS, name=f"registry {number}")) for number in range(3)]
         clients, leaders = Clients(registries), []
         at_end.callback(clients.end)
         for number, blow in enumerate(BLOWS):
@@ -163,18 +141,18 @@ def no_id_is_given_twice_and_none_is_lost() -> None:
             leaders.append(leader.port)
             clients.allowance.release(SHARE)
             clients.wait_for(number * SHARE + SHARE // 4)
-            print(f"== {blow} after {len(clients.acknowledged)} registrations; {leader.url} leads", file=sys.stderr, flush=True)
+            say(f"{blow} after {len(clients.acknowledged)} registrations; {leader.url} leads")
             strike(blow, leader, registries, kafka)
             # A frozen leader wakes with old requests and old ids, while its successor gives out new ones.
             clients.wait_for(min(len(clients.acknowledged) + CLIENTS, (number + 1) * SHARE))
-            leader.process.send_signal(signal.SIGCONT)
+            leader.thaw()
         clients.allowance.release(REGISTRATIONS)
         clients.wait_for(REGISTRATIONS)
         leaders.append(leader_of(registries).port)
         changes = sum(before != after for before, after in pairwise(leaders))
         assert changes >= 3, f"the leaders were {leaders}"
         assert clients.failures, "no request has failed"
-        registries.append(at_end.enter_context(Registry(AT, *REGISTRY_SETTINGS, number=3)))
+        registries.append(at_end.enter_context(Registry(kafka.at, *REGISTRY_SETTINGS, name="registry 3")))
         states = [eventually(lambda it=registry: check(it.serving(), clients.acknowledged)) for registry in registries]
         equal(states, [states[0]] * len(states), "the versions of all registries")
         print(f"{len(states[0])} versions, {changes} changes of the leader, repeats by status {dict(Counter(clients.failures))}")

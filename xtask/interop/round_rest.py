@@ -13,8 +13,7 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from harness import PATIENCE_S, bootstrap, case, equal, eventually, main, topic
-from registry.process import Registry
-from rest.process import Proxy, produce
+from processes import Registry, RestProxy, produce
 
 SCHEMA: dict[str, Any] = {"type": "record", "name": "Order", "namespace": "shop", "fields": [
     {"name": "id", "type": "long"},
@@ -32,7 +31,7 @@ PATIENT = ["kafkagroup.session.timeout.ms=45000", "kafkastore.timeout.ms=45000"]
 
 @case
 def the_python_client() -> None:
-    with Proxy(bootstrap()) as proxy:
+    with RestProxy(bootstrap()) as proxy:
         # The client's consumer reads the topic with this suffix.
         name, payloads = topic(), [{"number": 2**63 - number} for number in range(200)]
         proxy.serving().create(f"{name}-response", 3)
@@ -56,9 +55,9 @@ def avro_has_the_json_of_its_specification() -> None:
     fastavro.json_writer(text, SCHEMA, [ORDER])
     value = json.loads(text.getvalue())
     with (Registry(bootstrap(), f"kafkastore.topic={name}-schemas", f"schema.registry.group.id={name}", *PATIENT) as registry,
-          Proxy(bootstrap(), f"schema.registry.url={registry.url}") as proxy):
+          RestProxy(bootstrap(), f"schema.registry.url={registry.url}") as proxy):
         path = proxy.serving().create(name, 1)
-        eventually(lambda: equal(registry.leads(), True, "whether the registry leads"))
+        registry.leading()
         produce(proxy.connect(), name, "avro", json.dumps({"value_schema": json.dumps(SCHEMA), "records": [{"value": value}]}).encode())
         equal(proxy.call(f"{path}/records")["value"]["data"], value)
         consumer = Consumer({"bootstrap.servers": bootstrap(), "group.id": name})

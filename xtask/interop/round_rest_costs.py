@@ -8,12 +8,10 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
-from harness import bootstrap, case, equal, eventually, main, topic
-from registry.process import Registry
-from rest.process import Proxy, produce
+from harness import bootstrap, case, equal, main, topic
+from processes import Registry, RestProxy, produce
 
 BATCH, CONNECTIONS, PARTITIONS = 100, 8, 4
 REQUESTS = int(os.environ.get("RECORDS", "1000000")) // BATCH // CONNECTIONS
@@ -28,19 +26,13 @@ BODIES: dict[str, Any] = {
 }
 
 
-def cpu_seconds(proxy: Proxy) -> float:
-    """User and system time."""
-    fields = Path(f"/proc/{proxy.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return sum(map(int, fields[11:13])) / os.sysconf("SC_CLK_TCK")
-
-
-def report(work: str, proxy: Proxy, began: float, cpu_before: float) -> None:
-    seconds, cpu = time.monotonic() - began, cpu_seconds(proxy) - cpu_before
+def report(work: str, proxy: RestProxy, began: float, cpu_before: float) -> None:
+    seconds, cpu = time.monotonic() - began, proxy.cpu_s() - cpu_before
     print(f"== figure: {work}: {RECORDS / seconds:,.0f} records a second, {cpu / RECORDS * 1e6:.2f} µs of the proxy's CPU a record, "
-          f"{proxy.memory_mb():.0f} MB", file=sys.stderr, flush=True)
+          f"{proxy.memory_mb('VmRSS'):.0f} MB", file=sys.stderr, flush=True)
 
 
-def measure(proxy: Proxy, form: str) -> None:
+def measure(proxy: RestProxy, form: str) -> None:
     name, body = topic(), json.dumps(BODIES[form]).encode()
     path = proxy.create(name, PARTITIONS)
 
@@ -49,12 +41,12 @@ def measure(proxy: Proxy, form: str) -> None:
         for _ in range(REQUESTS):
             produce(connection, name, form, body)
 
-    began, before = time.monotonic(), cpu_seconds(proxy)
+    began, before = time.monotonic(), proxy.cpu_s()
     with ThreadPoolExecutor(CONNECTIONS) as pool:
         list(pool.map(write, range(CONNECTIONS)))
     report(f"produce {form}", proxy, began, before)
 
-    began, before, connection = time.monotonic(), cpu_seconds(proxy), proxy.connect()
+    began, before, connection = time.monotonic(), proxy.cpu_s(), proxy.connect()
     connection.request("GET", f"{path}/records")
     answer = connection.getresponse()
     equal(sum(piece.count(b"\n") for piece in iter(lambda: answer.read(1 << 20), b"")), RECORDS, "the count of lines")
@@ -65,8 +57,8 @@ def measure(proxy: Proxy, form: str) -> None:
 def records_a_second() -> None:
     store = topic("schemas")
     with (Registry(bootstrap(), f"kafkastore.topic={store}", f"schema.registry.group.id={store}") as registry,
-          Proxy(bootstrap(), f"schema.registry.url={registry.url}") as proxy):
-        eventually(lambda: equal(registry.leads(), True, "whether the registry leads"))
+          RestProxy(bootstrap(), f"schema.registry.url={registry.url}") as proxy):
+        registry.leading()
         for form in BODIES:
             measure(proxy.serving(), form)
 

@@ -3,10 +3,8 @@ import subprocess
 from collections import Counter
 
 from brokers import kcat
-from harness import case, equal, main
-from java_tools import SCRATCH
-from under_fire import PATIENCE_S, say
-from workloads import site_with, wait_for
+from harness import case, equal, main, reach, say
+from workloads import site_with
 
 SMOKE_TOPICS = ["data", "echo", "max", "min", "min-suppressed", "min-raw", "dif", "sum", "sws-raw", "sws-suppressed", "cnt", "avg",
                 "tagg", "fk"]
@@ -23,12 +21,12 @@ def kafkas_smoke_test_passes_while_copies_are_killed():
         progress = site.progress("smoke", "data")
         for kills in range(6):
             victim = copies[kills % len(copies)]
-            wait_for(victim, progress, 1_500 * (kills + 1))
+            reach(progress, 1_500 * (kills + 1), victim.wait_until)
             victim.kill()
             victim.start()
         victim.wait_until(lambda: equal("the input is complete" in (site.folder / "driver.txt").read_text(), True, "the input's end"))
         for topic in ["data", "min", "max", "sum", "cnt", "smoke-by-count-repartition"]:
-            wait_for(victim, site.progress("smoke", topic), site.end(topic))
+            reach(site.progress("smoke", topic), site.end(topic), victim.wait_until)
         driver.communicate(timeout=600)
         status = driver.returncode
         verdict.seek(0)
@@ -50,11 +48,10 @@ def take_over(protocol, keys):
         for total, side, settings in [(1, "java", [f"group.protocol={protocol}"]), (2, "ours", [])]:
             site.load("input", keys, keys, value_bytes=2)
             system = site.start(side, "totals", "totals", *settings)
-            wait_for(system, progress, total * keys)
-            wait_for(system, site.progress("totals", "totals-by-key-repartition"), total * keys)
+            reach(progress, total * keys, system.wait_until)
+            reach(site.progress("totals", "totals-by-key-repartition"), total * keys, system.wait_until)
             system.wait_until(lambda total=total: check(total))
-            system.process.terminate()
-            system.process.wait(PATIENCE_S)
+            system.stop()
 
 
 @case
@@ -68,4 +65,4 @@ def ours_goes_on_in_javas_streams_group():
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

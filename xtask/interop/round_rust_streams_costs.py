@@ -4,7 +4,6 @@ Both sides run exactly once, on one thread, with their defaults. Java's first fi
 compiles meanwhile. RECORDS and SIDES in the environment shorten a run.
 """
 import os
-import re
 import time
 import zlib
 from pathlib import Path
@@ -12,11 +11,9 @@ from pathlib import Path
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from brokers import kcat
-from folders import command_line
-from harness import case, equal, main
-from java_tools import SCRATCH
-from under_fire import say
-from workloads import PARTITIONS, cpu_seconds, site_with, wait_for
+from harness import case, equal, main, reach, say
+from processes import command_line
+from workloads import PARTITIONS, cpu_seconds, site_with
 
 RECORDS = int(os.environ.get("RECORDS", "10000000"))
 SIDES = os.environ.get("SIDES", "ours,java").split(",")
@@ -40,11 +37,10 @@ def compare(site, workload, *topics):
         command_line("-b", site.at, "topic", "create", "output", "-p", PARTITIONS)
         system = site.start(side, workload, application, "num.stream.threads=1")
         progress = site.progress(application, *topics)
-        first, before = (wait_for(system, progress, RECORDS // 5), cpu_seconds(system)) if side == "java" else (0, 0)
-        wait_for(system, progress, RECORDS)
+        first, before = (reach(progress, RECORDS // 5, system.wait_until), cpu_seconds(system)) if side == "java" else (0, 0)
+        reach(progress, RECORDS, system.wait_until)
         cost_us = (cpu_seconds(system) - before) / (RECORDS - first) * 1e6
-        peak_kb = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{system.process.pid}/status").read_text())[1])
-        say(f"figure: {workload}, {side}: {cost_us:.2f} µs of CPU a record, at most {peak_kb // 1024} MiB")
+        say(f"figure: {workload}, {side}: {cost_us:.2f} µs of CPU a record, at most {system.memory_mb() * 1e6 / 2**20:.0f} MiB")
         system.kill()
         results.add(results_of(site, workload))
         command_line("-b", site.at, "topic", "delete", "output")
@@ -72,12 +68,12 @@ def a_start_after_a_kill_with_2_gb_of_state():
     with site_with("input", "output") as site:
         site.load("input", 2 * KEYS, 2 * KEYS, value_bytes=1_000)
         system, progress = site.start("ours", "latest", "latest"), site.progress("latest", "input")
-        wait_for(system, progress, 2 * KEYS)
+        reach(progress, 2 * KEYS, system.wait_until)
         system.kill()
         site.load("input", 100, 100)
         began = time.monotonic()
         system.start()
-        wait_for(system, progress, 2 * KEYS + 100)
+        reach(progress, 2 * KEYS + 100, system.wait_until)
         say(f"figure: all tasks have committed a result {time.monotonic() - began:.1f} s after the start of the process, "
             f"which has used {cpu_seconds(system):.1f} s of CPU")
 
@@ -87,8 +83,8 @@ def a_large_store_with_scattered_keys() -> None:
     with site_with("input", "output") as site:
         site.load("input", 5 * KEYS, 5 * KEYS)
         system = site.start("ours", "latest", "latest")
-        wait_for(system, site.progress("latest", "input"), 5 * KEYS)
-        io = dict(line.split(": ") for line in Path(f"/proc/{system.process.pid}/io").read_text().splitlines())
+        reach(site.progress("latest", "input"), 5 * KEYS, system.wait_until)
+        io = dict(line.split(": ") for line in Path(f"/proc/{system.pid}/io").read_text().splitlines())
         stored = sum(file.stat().st_blocks * 512 for file in site.folder.glob("state-*/*/*_*.*"))
         say(f"figure: {cpu_seconds(system) / (5 * KEYS) * 1e6:.1f} µs of CPU a record, "
             f"{int(io['write_bytes']) >> 20} MiB written, files of {stored >> 20} MiB")
@@ -118,8 +114,8 @@ def watermarks_on_and_off() -> None:
         for number, is_on in enumerate(["true", "false"] * 3):
             name = f"regroup-{number}"
             system, moved = site.start("ours", "regroup", name, f"watermarks.enable={is_on}"), f"{name}-by-end-repartition"
-            wait_for(system, site.progress(name, "input"), RECORDS)
-            wait_for(system, site.progress(name, moved), site.end(moved))
+            reach(site.progress(name, "input"), RECORDS, system.wait_until)
+            reach(site.progress(name, moved), site.end(moved), system.wait_until)
             say(f"figure: watermarks {is_on}: {cpu_seconds(system) / RECORDS * 1e6:.2f} µs of CPU a record")
             for a_second in [7, 200] if number < 2 else []:
                 delays = live_delays_ms(site.at, a_second)
@@ -129,4 +125,4 @@ def watermarks_on_and_off() -> None:
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

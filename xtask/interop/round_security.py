@@ -14,20 +14,9 @@ from kafka.net.sasl.oauth import AbstractTokenProvider
 
 import secured
 from brokers import kcat
-from harness import PATIENCE_S, case, contains, equal, eventually, main, run, topic
+from harness import PATIENCE_S, SCRATCH, case, contains, equal, eventually, main, run, topic
 from java_tools import tool
-from secured import (
-    ALICE,
-    CA,
-    FOLDER,
-    METRICS_AT,
-    MUTUAL_AT,
-    PACKAGE,
-    PASSWORD,
-    SASL_AT,
-    SHORT_AT,
-    token,
-)
+from secured import ALICE, CA, METRICS_AT, MUTUAL_AT, PACKAGE, PASSWORD, SASL_AT, SHORT_AT, token
 
 SCRAM = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
 CERTIFICATE = "certificate"
@@ -53,16 +42,16 @@ def java(name: str, way: str, words: str, options: str = "", fails: bool = False
     if way == CERTIFICATE:
         lines += ["security.protocol=SSL", "ssl.keystore.type=PEM", f"ssl.keystore.location={ALICE}"]
     elif way == "OAUTHBEARER":
-        (FOLDER / "token").write_text(token())
-        os.environ["JAVA_TOOL_OPTIONS"] = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{FOLDER}/token"
+        (SCRATCH / "token").write_text(token())
+        os.environ["JAVA_TOOL_OPTIONS"] = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{SCRATCH}/token"
         lines += [*sasl, f"sasl.jaas.config={PACKAGE}.oauthbearer.OAuthBearerLoginModule required;",
                   f"sasl.login.callback.handler.class={PACKAGE}.oauthbearer.OAuthBearerLoginCallbackHandler",
-                  f"sasl.oauthbearer.token.endpoint.url=file:{FOLDER}/token"]
+                  f"sasl.oauthbearer.token.endpoint.url=file:{SCRATCH}/token"]
     else:
         module = "scram.ScramLoginModule" if way in SCRAM else "plain.PlainLoginModule"
         options = options or f'username="alice" password="{PASSWORD}"'
         lines += [*sasl, f"sasl.jaas.config={PACKAGE}.{module} required {options};"]
-    at, file = address(way), FOLDER / "client.properties"
+    at, file = address(way), SCRATCH / "client.properties"
     file.write_text("\n".join(lines))
     return str(tool(name, "--bootstrap-server", at, "--command-config", str(file), *words.split(), fails=fails))
 
@@ -206,11 +195,6 @@ def the_log_holds_no_secret() -> None:
     equal(re.findall(rf"{PASSWORD}|key-of-the-tokens|eyJ\w{{20}}|panicked", BROKER.said()), [])
 
 
-def clean_up() -> None:
-    BROKER.__exit__()
-    secured.SCRATCH.cleanup()
-
-
 if __name__ == "__main__":
     BROKER = secured.start()
-    main(clean_up)
+    main()

@@ -6,14 +6,11 @@ confirmation of each poll's records. Only the draining is measured. Java's CPU t
 import subprocess
 import time
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
-from harness import case, equal, main, run
-from java_tools import SCRATCH
+from harness import SCRATCH, case, equal, main, run, say
 from mirrors import GROUPS, kafka_and_broker
 from shares import Queue
-from under_fire import say
 from workloads import cpu_seconds
 
 MEMBERS, PARTITIONS = 100, 4
@@ -22,14 +19,14 @@ KAFKA_WARM_UP_S, OUR_WARM_UP_S, MEASURED_S = 25, 1, 12
 
 def measure(name: str, at: str, broker: Any, warm_up_s: int, limit: int, backlog: int) -> tuple[float, float]:
     """Gives the records a second, and the broker's CPU seconds for each record."""
-    program = Path(SCRATCH.name) / "share"
+    program = SCRATCH / "share"
     run(["go", "build", "-C", Path(__file__).parent / "members/franz_go/share", "-buildvcs=false", "-o", program, "."], timeout=300)
     queue = Queue(PARTITIONS, at=at)
     words = [program, at, queue.topic, queue.group, *map(str, [MEMBERS, limit, backlog])]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as members:
         def clocks(word: str) -> list[float]:
             equal(members.stdout.readline().strip(), word, "the members' report (their error is in the log)")
-            now = [time.monotonic(), cpu_seconds(broker), cpu_seconds(SimpleNamespace(process=members))]
+            now = [time.monotonic(), cpu_seconds(broker), cpu_seconds(members)]
             print(file=members.stdin)
             return now
 
@@ -54,8 +51,7 @@ def measure(name: str, at: str, broker: Any, warm_up_s: int, limit: int, backlog
 
 def compare(name: str, limit: int, backlog: int) -> None:
     with kafka_and_broker(*GROUPS) as (theirs, ours):
-        kafka = SimpleNamespace(process=SimpleNamespace(pid=theirs.kafka.pids()[0]))
-        their_rate, their_cpu = measure(f"{name}, Apache Kafka", theirs.at, kafka, KAFKA_WARM_UP_S, limit, backlog)
+        their_rate, their_cpu = measure(f"{name}, Apache Kafka", theirs.at, theirs, KAFKA_WARM_UP_S, limit, backlog)
         rate, cpu = measure(f"{name}, Headwater", ours.at, ours, OUR_WARM_UP_S, limit, backlog)
     say(f"figure: {name}: our CPU time is {cpu / their_cpu:.2f} of theirs, and our rate {rate / their_rate:.2f}")
 
@@ -71,4 +67,4 @@ def ten_records_a_fetch() -> None:
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

@@ -7,7 +7,7 @@ from typing import Any
 from confluent_kafka import AcknowledgeType, ShareConsumer
 
 from harness import PATIENCE_S, bootstrap, case, contains, equal, eventually, main, run
-from java_tools import SCRATCH, at
+from java_tools import at
 from shares import Member, Queue, client_settings
 
 
@@ -217,4 +217,4 @@ def the_formatters_read_the_internal_topics() -> None:
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

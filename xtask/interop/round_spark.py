@@ -1,16 +1,14 @@
 """Spark Structured Streaming reads only committed records while it and a node are killed."""
 import json
 import os
-import signal
 from pathlib import Path
 from urllib.parse import unquote, urlparse
 
 from harness import case, equal, main
-from java_tools import SCRATCH
 from maven import SPARK_OPENS
-from nodes import partitions
+from processes.cluster import PATIENCE_S
 from systems import Input, System, java, new_topic, producer
-from under_fire import PATIENCE_S, three_nodes
+from under_fire import three_nodes
 
 # Records of one transaction.
 RECORDS = 10
@@ -59,12 +57,12 @@ def a_query_skips_aborted_records_and_survives_kills():
         spark.kill()
         spark.start()
         spark.wait_for_progress()
-        node = partitions(cluster.at, name)[0]["leader"]
-        cluster.stop(node, signal.SIGKILL)
+        node = cluster.partitions(name)[0]["leader"]
+        cluster.kill(node)
         spark.wait_for_progress()
         cluster.start(node)
         spark.must_give([f"committed {number} {record}" for number in source.end() for record in range(RECORDS)])
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

@@ -8,21 +8,12 @@ from collections import Counter
 from pathlib import Path
 
 import httpx
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Producer
 from ksqldb import KSQLdbClient
 
-from harness import (
-    PATIENCE_S,
-    bootstrap,
-    case,
-    contains,
-    equal,
-    eventually,
-    main,
-    run,
-    topic,
-)
-from sql.process import Server
+from consumers import read_to_end
+from harness import PATIENCE_S, bootstrap, case, contains, equal, eventually, main, run, topic
+from processes import SqlServer
 
 # The client gives its inserts 5 s, which a busy machine can exceed.
 httpx.Client = functools.partial(httpx.Client, timeout=PATIENCE_S)
@@ -43,7 +34,7 @@ CREATE TABLE windows WITH (kafka_topic='{service}-windows') AS SELECT city, COUN
 
 @case
 def the_python_client() -> None:
-    with Server(bootstrap(), topic(), 0) as server:
+    with SqlServer(bootstrap(), topic(), 0) as server:
         client, name = KSQLdbClient(server.serving().url), topic()
         client.ksql(f"CREATE STREAM orders (id INT KEY, city STRING) WITH (kafka_topic='{name}', value_format='json', partitions=2);")
         answer = client.ksql(f"CREATE TABLE n WITH (kafka_topic='{name}-n') AS SELECT city, COUNT(*) AS n FROM orders GROUP BY city;")
@@ -64,24 +55,13 @@ def the_python_client() -> None:
 
 @case
 def the_node_client() -> None:
-    with Server(bootstrap(), topic(), 0) as server:
+    with SqlServer(bootstrap(), topic(), 0) as server:
         run(["node", Path(__file__).parent / "sql/client.mjs", str(server.serving().port), topic("N").upper().replace("-", "_")], timeout=180)
 
 
 def committed(name: str) -> list[tuple[bytes, bytes]]:
     """All committed records of a topic."""
-    consumer = Consumer({"bootstrap.servers": bootstrap(), "group.id": topic(), "enable.partition.eof": True, "enable.auto.commit": False})
-    consumer.assign([TopicPartition(name, number, 0) for number in range(PARTITIONS)])
-    records, ended = [], set()
-    while len(ended) < PARTITIONS:
-        record = consumer.poll(PATIENCE_S)
-        assert record is not None, f"{name} does not end"
-        if not record.error():
-            records.append((record.key(), record.value()))
-        else:
-            equal(record.error().code(), KafkaError._PARTITION_EOF)
-            ended.add(record.partition())
-    consumer.close()
+    records = [(it.key(), it.value()) for it in read_to_end(bootstrap(), name, PARTITIONS)]
     assert records, f"{name} is empty"
     return records
 
@@ -90,7 +70,7 @@ def committed(name: str) -> list[tuple[bytes, bytes]]:
 def two_servers_are_killed_in_turns() -> None:
     orders, calm, hit, numbers = topic(), topic("calm"), topic("hit"), itertools.count()
     producer = Producer({"bootstrap.servers": bootstrap(), "enable.idempotence": True})
-    with Server(bootstrap(), calm, 0) as undisturbed, Server(bootstrap(), hit, 1) as one, Server(bootstrap(), hit, 2) as other:
+    with SqlServer(bootstrap(), calm, 0) as undisturbed, SqlServer(bootstrap(), hit, 1) as one, SqlServer(bootstrap(), hit, 2) as other:
         undisturbed.serving().run(QUERIES.format(orders=orders, service=calm))
         one.serving().run(QUERIES.format(orders=orders, service=hit))
 

@@ -15,12 +15,9 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from brokers import kcat
-from folders import command_line
-from harness import bootstrap, case, equal, eventually, main, topic
-from java_tools import SCRATCH
-from sql.process import Server
-from under_fire import say
-from workloads import PARTITIONS, cpu_seconds, site_with, wait_for
+from harness import bootstrap, case, equal, eventually, main, reach, say, topic
+from processes import SqlServer, command_line
+from workloads import PARTITIONS, cpu_seconds, site_with
 
 RECORDS = int(os.environ.get("RECORDS", "3000000"))
 KEYS = 1_000_000
@@ -69,12 +66,12 @@ def results(site) -> tuple[int, int]:
 
 def own_run(site, service: str, script: str) -> tuple[float, tuple[int, int]]:
     """The microseconds of CPU for each record until a query has emptied its repartition topics too, and its results."""
-    with Server(site.at, service, 0) as server:
+    with SqlServer(site.at, service, 0) as server:
         server.serving()
         before = cpu_seconds(server)
         name = server.run(script)[-1]["commandStatus"]["queryId"]
         group = eventually(partial(group_named, site, f"_headwater-sql-{service}query_{name}_"))
-        wait_for(server, site.progress(group, "input"), RECORDS)
+        reach(site.progress(group, "input"), RECORDS, server.wait_until)
         server.wait_until(lambda: equal(server.run(f"EXPLAIN {name};")[0]["queryDescription"]["progress"]["lag"], 0, "the lag"))
         seconds = cpu_seconds(server) - before
         # A pause commits the last results.
@@ -92,8 +89,8 @@ def cpu_beside_kafka_streams() -> None:
         for workload, query in WORKLOADS.items():
             command_line("-b", site.at, "topic", "create", "output", "-p", PARTITIONS)
             java, progress = site.start("java", workload, workload), site.progress(workload, "input")
-            first, before = wait_for(java, progress, RECORDS // 5), cpu_seconds(java)
-            wait_for(java, progress, RECORDS)
+            first, before = reach(progress, RECORDS // 5, java.wait_until), cpu_seconds(java)
+            reach(progress, RECORDS, java.wait_until)
             java_us = (cpu_seconds(java) - before) / (RECORDS - first) * 1e6
             java.kill()
             expected = results(site)
@@ -125,7 +122,7 @@ def measure_max(cache: str, setting: str) -> None:
     """Each change gives a row a new, scattered value. The time begins when the table has all its rows."""
     value, costs = "id * 618031 % 1000000007", []
     for rows in (1_000, min(KEYS, RECORDS)):
-        with site_with("input") as site, Server(site.at, "max", 0) as server:
+        with site_with("input") as site, SqlServer(site.at, "max", 0) as server:
             load(site, rows, rows, 2)
             name = server.serving().run(
                 f"SET 'auto.offset.reset' = 'earliest'; {setting}"
@@ -135,7 +132,7 @@ def measure_max(cache: str, setting: str) -> None:
             server.expect("SELECT ids FROM output;", [[sum(range(rows))]])
             before, last = cpu_seconds(server), range(RECORDS, RECORDS + rows)
             load(site, RECORDS, rows, 2, first=rows)
-            wait_for(server, progress, rows + RECORDS)
+            reach(progress, rows + RECORDS, server.wait_until)
             expected = [[sum(last), max(it * 618031 % 1000000007 for it in last)]]
             eventually(partial(server.expect, "SELECT ids, high FROM output;", expected), 900)
             costs.append((cpu_seconds(server) - before) / RECORDS * 1e6)
@@ -148,7 +145,7 @@ def max_in_a_small_and_a_large_group() -> None:
     measure_max("without a cache", "SET 'cache.max.bytes.buffering' = '0';")
 
 
-def fill(server: Server, name: str, keys: int) -> None:
+def fill(server: SqlServer, name: str, keys: int) -> None:
     server.run(f"CREATE STREAM orders (id INT KEY, city STRING) WITH (kafka_topic='{name}', value_format='json', partitions=4);")
     rows = "".join(json.dumps({"id": key, "city": f"city {key}"}) for key in range(keys))
     connection = server.connect()
@@ -160,7 +157,7 @@ def fill(server: Server, name: str, keys: int) -> None:
 def the_memory_of_many_queries() -> None:
     """Half of them filter, and half of them count. Each has a repartition topic."""
     name = topic()
-    with Server(bootstrap(), name, 0, "ksql.streams.auto.offset.reset=earliest", f"ksql.output.topic.name.prefix={name}") as server:
+    with SqlServer(bootstrap(), name, 0, "ksql.streams.auto.offset.reset=earliest", f"ksql.output.topic.name.prefix={name}") as server:
         fill(server.serving(), name, 1_000)
         for number in range(QUERIES // 2):
             server.run(f"CREATE STREAM s{number} AS SELECT * FROM orders WHERE id >= {number};"
@@ -189,7 +186,7 @@ async def the_time_of_pull_queries() -> None:
             assert b",1]" in await reader.readuntil(b"\r\n0\r\n\r\n"), "the answer lacks the row"
             times.append(time.monotonic() - sent)
 
-    with Server(bootstrap(), name, 0, "ksql.streams.auto.offset.reset=earliest") as server:
+    with SqlServer(bootstrap(), name, 0, "ksql.streams.auto.offset.reset=earliest") as server:
         fill(server.serving(), name, 10_000)
         server.run(f"CREATE TABLE n WITH (kafka_topic='{name}-n') AS SELECT id, COUNT(*) AS n FROM orders GROUP BY id;")
         server.expect("SELECT SUM(n) FROM n;", [[10_000]])
@@ -201,4 +198,4 @@ async def the_time_of_pull_queries() -> None:
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

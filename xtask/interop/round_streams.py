@@ -1,16 +1,14 @@
 """Kafka Streams joins and counts with `exactly_once_v2` while it and a node are killed, with ACLs, and across an adoption."""
 from contextlib import ExitStack
-from pathlib import Path
 from types import SimpleNamespace
 
-from brokers import Broker, Folder
 from closed import acl, alice, closed_broker
-from folders import Kafka, command_line
 from harness import case, contains, equal, eventually, main
-from java_tools import SCRATCH
 from paid_orders import Orders
+from processes import Broker, Kafka, command_line, temporary_folder
+from processes.cluster import PATIENCE_S
 from systems import Input, java, new_topic, producer
-from under_fire import PATIENCE_S, three_nodes
+from under_fire import three_nodes
 
 
 def join_and_count_through_kills(protocol):
@@ -40,17 +38,16 @@ def streams_in_a_streams_group_survives_kills():
 
 
 def join_and_count_with_the_least_rights(protocol):
-    with Folder() as folder, closed_broker(folder) as broker, ExitStack() as at_end:
-        node = SimpleNamespace(folder=Path(folder), at_end=at_end, at=broker.at)
-        words = java(node, "streams")
-        orders, writer = Orders([new_topic(node, replicas=1) for _ in range(4)]), producer(node)
+    with temporary_folder() as folder, closed_broker(folder) as broker:
+        words = java(broker, "streams")
+        orders, writer = Orders([new_topic(broker, replicas=1) for _ in range(4)]), producer(broker)
         for operation, name in zip(["read", "read", "write", "write"], orders.topics, strict=True):
             acl(broker, f"add User:alice {operation} topic {name}")
         acl(broker, "add User:alice read group paid-orders")
         acl(broker, "add User:alice write transactional-id paid-orders- --prefix")
         acl(broker, "add User:alice create,read,write,delete topic paid-orders- --prefix")
-        source = Input(node, lambda number: orders.write(writer, number), pause_s=0.05)
-        streams = orders.start(node, words, protocol, alice(folder))
+        source = Input(broker, lambda number: orders.write(writer, number), pause_s=0.05)
+        streams = orders.start(broker, words, protocol, alice(folder))
         streams.wait_for_progress()
         streams.kill_in_a_transaction()
         numbers = source.end()
@@ -75,8 +72,8 @@ def streams_in_a_streams_group_runs_over_sasl_ssl_with_the_least_rights():
 
 @case
 def a_streams_group_of_apache_kafka_goes_on_after_its_adoption():
-    with Folder() as folder, ExitStack() as at_end:
-        node = SimpleNamespace(folder=Path(folder), at_end=at_end, at=None)
+    with temporary_folder() as folder, ExitStack() as at_end:
+        node = SimpleNamespace(folder=folder, at_end=at_end, at=None)
         words = java(node, "streams")
 
         def process(numbers):
@@ -106,4 +103,4 @@ def a_streams_group_of_apache_kafka_goes_on_after_its_adoption():
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

@@ -2,29 +2,27 @@
 
 The bucket is SeaweedFS. The oracle is the producer's list of acknowledged records.
 """
-import signal
 import socket
 import socketserver
-import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import KafkaException, TopicPartition
 
-from brokers import Folder, kcat, read, write
-from folders import CLI, command_line
-from harness import PATIENCE_S, case, contains, equal, eventually, main, run
+from brokers import kcat, read, write
+from consumers import consumer
+from harness import PATIENCE_S, case, contains, equal, eventually, main, run, same_records, say
 from java_tools import tool
 from mirrors import QUICK
-from nodes import PORTS
+from processes import AUTO_JOIN, CLI, VOTERS, Cluster, command_line, temporary_folder
 from systems import Input, producer
-from tiers import AT_END, Prefix, assert_only_remote, create_tiered, partitions, status
-from under_fire import PARTITIONS, Cluster, same_records, say
+from tiers import Prefix, assert_only_remote, create_tiered, partitions, status
+from under_fire import PARTITIONS, own_settings
 
 TOPIC = "clicks"
 # Partition, offset, timestamp and value. The value begins with "v", the partition and the transaction's number.
@@ -68,15 +66,13 @@ class Relay(socketserver.BaseRequestHandler):
 
 
 class TieredCluster(Cluster):
-    def __init__(self, folder: Path, at_end: ExitStack, prefix: Prefix) -> None:
-        super().__init__(folder, at_end)
-        self.prefix, self.proxies = prefix, {node: at_end.enter_context(Proxy(prefix.port)) for node in PORTS}
-        for proxy in self.proxies.values():
-            at_end.callback(proxy.shutdown)
+    """Each node reaches the bucket through a proxy of its own."""
 
-    def settings(self, node: int) -> dict[str, object]:
-        quick = dict(one.split("=") for one in QUICK)
-        return {**super().settings(node), **quick, **self.prefix.settings(self.proxies[node].server_address[1])}
+    def __init__(self, prefix: Prefix) -> None:
+        super().__init__(AUTO_JOIN, *QUICK, own=lambda node: own_settings(node) | prefix.settings(self.proxies[node].server_address[1]))
+        self.proxies = {node: self.at_end.enter_context(Proxy(prefix.port)) for node in VOTERS}
+        for proxy in self.proxies.values():
+            self.at_end.callback(proxy.shutdown)
 
     def leader(self) -> int:
         """That of partition 0."""
@@ -87,18 +83,6 @@ class TieredCluster(Cluster):
         before = [one["remote_end"] for one in eventually(lambda: partitions(self.at, TOPIC))]
         eventually(lambda: equal([one for one, end in zip(partitions(self.at, TOPIC), before, strict=True) if one["local_start"] <= end],
                                  [], "partitions that stand still"))
-
-
-@contextmanager
-def tiered_cluster(prefix: Prefix) -> Iterator[TieredCluster]:
-    with Folder() as folder, ExitStack() as at_end:
-        cluster = TieredCluster(Path(folder), at_end, prefix)
-        try:
-            cluster.start(*PORTS)
-            yield cluster
-        finally:
-            print(cluster.logs(), file=sys.stderr)
-        assert "panicked" not in cluster.logs(), "a node has panicked"
 
 
 class Load:
@@ -158,11 +142,6 @@ def by_java(at: str, isolation: str, count: int) -> list[str]:
     return sorted((line for line in lines if line.startswith("v ")), key=lambda line: line.split()[1])
 
 
-def consumer(at: str) -> Consumer:
-    return Consumer({"bootstrap.servers": at, "broker.address.family": "v4", "group.id": "probe", "enable.auto.commit": False,
-                     "isolation.level": "read_uncommitted", "auto.offset.reset": "error", "log_level": 0})
-
-
 def freeze_during_an_upload(cluster: TieredCluster) -> None:
     """The old leader's write of the manifest reaches the bucket after those of the new leader."""
     node, frozen, thawed = cluster.leader(), threading.Event(), threading.Event()
@@ -170,7 +149,7 @@ def freeze_during_an_upload(cluster: TieredCluster) -> None:
     cluster.at_end.callback(thawed.set)
 
     def hold() -> None:
-        broker.process.send_signal(signal.SIGSTOP)
+        broker.freeze()
         frozen.set()
         thawed.wait()
 
@@ -180,7 +159,7 @@ def freeze_during_an_upload(cluster: TieredCluster) -> None:
     eventually(lambda: equal(cluster.leader() == node, False, "whether the frozen node leads"))
     cluster.wait_for_uploads()
     thawed.set()
-    broker.process.send_signal(signal.SIGCONT)
+    broker.thaw()
     cluster.running[node] = broker
     cluster.wait_for_health()
 
@@ -193,7 +172,7 @@ def cut_the_bucket_off(cluster: TieredCluster, load: Load) -> None:
     load.wait_for_commits()
     # A leader that was elected during the outage has no manifest.
     first = eventually(lambda: status(cluster.at, TOPIC))["partitions"][0]["local_start"]
-    with closing(consumer(cluster.at)) as reader:
+    with closing(consumer(cluster.at, isolation="read_uncommitted")) as reader:
         reader.assign([TopicPartition(TOPIC, 0, first)])
         message = reader.poll(PATIENCE_S)
         assert message is not None and not message.error(), f"no local record is served: {message and message.error()}"
@@ -217,7 +196,7 @@ def read_whole(at: str, load: Load) -> dict[str, list[Record]]:
     for isolation, records in found.items():
         same_records(by_java(at, isolation, len(records)), [one[3] for one in records], f"Java with {isolation}")
     first = [one for one in found["read_uncommitted"] if one[0] == 0]
-    with closing(consumer(at)) as reader:
+    with closing(consumer(at, isolation="read_uncommitted")) as reader:
         for _, offset, ms, _ in first[::len(first) // 7]:
             equal(reader.offsets_for_times([TopicPartition(TOPIC, 0, ms)], PATIENCE_S)[0].offset, offset, f"the offset at {ms}")
     return found
@@ -228,7 +207,7 @@ def assert_no_new_topic(at: str, reason: str) -> None:
 
 
 def restore(prefix: Prefix, found: dict[str, list[Record]], uploaded: list[int]) -> None:
-    with Folder() as folder, prefix.broker(folder) as broker:
+    with temporary_folder() as folder, prefix.broker(folder) as broker:
         eventually(lambda: contains(status(broker.at)["brokers"][0]["problem"] or "", "belongs to the cluster"))
         assert_no_new_topic(broker.at, "belongs to the cluster")
         contains(run([CLI, "-b", broker.at, "tier", "restore", "--execute"], fails=True), "--take-over")
@@ -244,13 +223,14 @@ def restore(prefix: Prefix, found: dict[str, list[Record]], uploaded: list[int])
 @case
 def a_topic_stays_whole_through_faults_and_a_restore() -> None:
     prefix = Prefix()
-    with tiered_cluster(prefix) as cluster:
+    with TieredCluster(prefix) as cluster:
+        cluster.start(*VOTERS)
         create_tiered(cluster.at, TOPIC, len(PARTITIONS), "local.retention.bytes=4096")
         load = Load(cluster)
         cluster.wait_for_uploads()
         for _ in range(2):
             node = cluster.leader()
-            cluster.stop(node, signal.SIGKILL)
+            cluster.kill(node)
             cluster.wait_for_uploads()
             cluster.start(node)
         freeze_during_an_upload(cluster)
@@ -266,7 +246,7 @@ def read_up_to_damage(damage: Callable[[Prefix, str, bytes], object]) -> None:
     """A consumer stops at the bad segment, and goes on when the object is back."""
     prefix = Prefix()
     seen: list[str] = []
-    with Folder() as folder, prefix.broker(folder) as broker, closing(consumer(broker.at)) as reader:
+    with temporary_folder() as folder, prefix.broker(folder) as broker, closing(consumer(broker.at, isolation="read_uncommitted")) as reader:
         create_tiered(broker.at, TOPIC, 1, "local.retention.bytes=0")
         for end in [10, 20, 30]:
             write(broker.at, TOPIC, 10)
@@ -301,7 +281,7 @@ def a_changed_object_is_an_error_with_its_name() -> None:
 def wrong_credentials_are_named_and_lose_nothing() -> None:
     prefix, setting = Prefix(), "remote.log.storage.access.key.id"
     written = [f"record {number}" for number in range(10)]
-    with Folder() as folder:
+    with temporary_folder() as folder:
         with prefix.broker(folder) as broker:
             create_tiered(broker.at, TOPIC, 1, "local.retention.bytes=0")
             equal(broker.stop(), 0, "the exit status")
@@ -317,4 +297,4 @@ def wrong_credentials_are_named_and_lose_nothing() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

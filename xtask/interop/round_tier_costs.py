@@ -7,11 +7,9 @@ import os
 import statistics
 import time
 
-from brokers import Folder
-from folders import command_line
-from harness import case, equal, eventually, main, run
-from tiers import AT_END, Prefix, assert_only_remote, create_tiered, partitions
-from under_fire import say
+from harness import case, equal, eventually, main, run, say
+from processes import command_line, temporary_folder
+from tiers import Prefix, assert_only_remote, create_tiered, partitions
 
 RUNS, RECORD_BYTES = 7, 1_000
 READ_RECORDS = int(os.environ.get("RECORDS", "400000"))
@@ -22,7 +20,7 @@ SEGMENT_BYTES = max(1 << 20, READ_RECORDS * RECORD_BYTES // 12)
 @case
 def a_cold_remote_read() -> None:
     prefix, reads, downloads = Prefix(), [], []
-    with Folder() as folder:
+    with temporary_folder() as folder:
         with prefix.broker(folder) as broker:
             create_tiered(broker.at, "old", 1, "local.retention.bytes=0", f"segment.bytes={SEGMENT_BYTES}")
             command_line("-b", broker.at, "perf", "produce", "old", "-n", READ_RECORDS, "-s", RECORD_BYTES)
@@ -50,7 +48,7 @@ def a_cold_remote_read() -> None:
 
 @case
 def the_latency_of_producers_beside_uploads() -> None:
-    with Folder() as folder, Prefix().broker(folder) as broker:
+    with temporary_folder() as folder, Prefix().broker(folder) as broker:
         segments, kept = f"segment.bytes={SEGMENT_BYTES}", 4 * SEGMENT_BYTES
         create_tiered(broker.at, "tiered", 1, segments, f"local.retention.bytes={kept}")
         command_line("-b", broker.at, "topic", "create", "plain", "-p", 1, "--config", segments, "--config", f"retention.bytes={kept}")
@@ -69,4 +67,4 @@ def the_latency_of_producers_beside_uploads() -> None:
 
 
 if __name__ == "__main__":
-    main(AT_END.close)
+    main()

@@ -1,14 +1,14 @@
 """Apache Kafka's own programs use transactions: its copier through kills, its tools, and a folder that it has left."""
-import signal
-from pathlib import Path
 
 from confluent_kafka import Producer
 
-from brokers import Broker, Folder, kcat
-from folders import Kafka, command_line, dump_log
-from harness import case, contains, equal, eventually, main, topic
-from java_tools import SCRATCH, tool
-from under_fire import PATIENCE_S, Client, same_records, three_nodes
+from brokers import kcat
+from folders import dump_log
+from harness import case, contains, equal, eventually, main, same_records, topic
+from java_tools import tool
+from processes import Broker, Kafka, command_line, temporary_folder
+from processes.cluster import PATIENCE_S
+from under_fire import Client, three_nodes
 
 RECORDS = 100_000
 KILLS = 20
@@ -41,7 +41,7 @@ def copy_through_kills(version, *words):
                 return sum(event.get("stage") == "ProcessLoop" for event in copier.events)
 
             before = commits()
-            eventually(lambda: (copier.check_alive(), equal(commits() > before + 10, True, "progress")), PATIENCE_S)
+            copier.wait_until(lambda: equal(commits() > before + 10, True, "progress"))
 
         copier = start()
         for kill in range(KILLS):
@@ -51,12 +51,12 @@ def copy_through_kills(version, *words):
                 copier = start()
             else:
                 node = kill // 2 % 3 + 1
-                cluster.stop(node, signal.SIGKILL)
+                cluster.kill(node)
                 wait_for_commits(copier)
                 # The copier must not finish while the node comes back.
-                copier.process.send_signal(signal.SIGSTOP)
+                copier.freeze()
                 cluster.start(node)
-                copier.process.send_signal(signal.SIGCONT)
+                copier.thaw()
         equal(copier.process.wait(5 * PATIENCE_S), 0, "the copier's exit status")
         eventually(lambda: same_records(committed(cluster.at, target), values, "the copy"))
         # The copier has no option for its group protocol, so the reader has the newer one.
@@ -89,7 +89,7 @@ def begin(at, name, value, timeout_ms=60_000):
 
 @case
 def kafkas_tools_inspect_and_end_transactions():
-    with Folder() as folder, Broker(folder).serving() as broker:
+    with temporary_folder() as folder, Broker(folder).serving() as broker:
         name = topic()
         place = ["--topic", name, "--partition", "0"]
 
@@ -115,7 +115,7 @@ def kafkas_tools_inspect_and_end_transactions():
 
 @case
 def our_tools_inspect_kafkas_transactions():
-    with Folder() as folder, Kafka(Path(folder) / "kafka", "transaction.state.log.num.partitions=1") as kafka:
+    with temporary_folder() as folder, Kafka(folder / "kafka", "transaction.state.log.num.partitions=1") as kafka:
         name = topic()
         producer = begin(kafka.at, name, "open", 900_000)
 
@@ -140,8 +140,8 @@ def adopt(folder):
 
 @case
 def a_transaction_that_kafka_left_open_is_ended():
-    with Folder() as folder:
-        name, folder = topic(), Path(folder)
+    with temporary_folder() as folder:
+        name = topic()
         with Kafka(folder / "kafka", "transaction.state.log.num.partitions=3") as kafka:
             begin(kafka.at, name, "committed").commit_transaction(PATIENCE_S)
             left = begin(kafka.at, name, "open", 10_000)
@@ -165,8 +165,8 @@ def remove_last_batch(partition):
 
 @case
 def a_commit_that_kafka_had_only_decided_is_completed():
-    with Folder() as folder:
-        name, folder = topic(), Path(folder)
+    with temporary_folder() as folder:
+        name = topic()
         with Kafka(folder / "kafka", "transaction.state.log.num.partitions=1") as kafka:
             begin(kafka.at, name, "decided", 900_000).commit_transaction(PATIENCE_S)
             eventually(lambda: equal(len(command_line("-b", kafka.at, "transaction", "list", "--state", "CompleteCommit")["transactions"]), 1))
@@ -179,4 +179,4 @@ def a_commit_that_kafka_had_only_decided_is_completed():
 
 
 if __name__ == "__main__":
-    main(SCRATCH.cleanup)
+    main()

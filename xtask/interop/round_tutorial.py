@@ -11,16 +11,15 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from brokers import FIRST_PORT, Folder
-from connectors.process import PATIENCE_S, SERVERS, Server, until
-from harness import case, equal, main, run
+from harness import LONG_PATIENCE_S, case, equal, eventually, main, run
 from lake.readers import EXTENSIONS, extension_file
+from processes import CLI, PLATFORM, SERVERS, Server, address_of, port_of, temporary_folder
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = "/tmp/headwater-tutorial"
 # The variables for the addresses of the platform's services.
 LISTENERS = ["SCHEMA_REGISTRY", "CONNECT", "KSQL", "KAFKA_REST", "CONSOLE"]
-URLS = {name: f"http://127.0.0.1:{FIRST_PORT + number}" for number, name in enumerate(LISTENERS, 1)}
+URLS = {name: f"http://127.0.0.1:{port_of(name)}" for name in LISTENERS}
 # The commands that start the platform, and the start of the line that it prints last.
 LAST_LINES = {"/tables\n": "console", "headwater-platform --demo\n": "open"}
 
@@ -37,13 +36,13 @@ def steps(name: str, places: dict[str, str]) -> list[Step]:
 
 def environment(folder: Path, tools: dict[str, Path]) -> dict[str, str]:
     """The reader's programs, on the round's ports. No variable of the caller leads to another server."""
-    programs = {"headwater": Path(os.environ["HEADWATER_CLI"]), "headwater-platform": Path(os.environ["HEADWATER_PLATFORM"]), **tools}
+    programs = {"headwater": Path(CLI), "headwater-platform": Path(PLATFORM), **tools}
     (folder / "bin").mkdir()
     for name, path in programs.items():
         (folder / "bin" / name).symlink_to(path)
     return {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "TMPDIR": str(folder),
-            "HEADWATER_LISTENERS": f"PLAINTEXT://127.0.0.1:{FIRST_PORT}", "HEADWATER_METRICS_LISTENER": "127.0.0.1:0",
-            "HEADWATER_BOOTSTRAP_SERVER": f"127.0.0.1:{FIRST_PORT}", "HEADWATER_REGISTRY": URLS["SCHEMA_REGISTRY"],
+            "HEADWATER_LISTENERS": f"PLAINTEXT://{address_of('broker')}", "HEADWATER_METRICS_LISTENER": "127.0.0.1:0",
+            "HEADWATER_BOOTSTRAP_SERVER": address_of("broker"), "HEADWATER_REGISTRY": URLS["SCHEMA_REGISTRY"],
             "HEADWATER_CONNECT": URLS["CONNECT"], "HEADWATER_SQL": URLS["KSQL"], **{f"{name}_LISTENERS": url for name, url in URLS.items()}}
 
 
@@ -60,14 +59,14 @@ def tutorial_environment(folder: Path) -> dict[str, str]:
 
 def shell(commands: str, variables: dict[str, str]) -> str:
     done = subprocess.run(["bash", "-euc", commands], stdin=subprocess.DEVNULL, capture_output=True, text=True, cwd=ROOT, env=variables,
-                          timeout=PATIENCE_S, check=False)
+                          timeout=LONG_PATIENCE_S, check=False)
     print(f"$ {commands}{done.stdout}{done.stderr}", file=sys.stderr, flush=True)
     assert done.returncode == 0, f"{commands.splitlines()[-1]}: exit status {done.returncode}: {done.stderr}"
     return done.stdout
 
 
 def wait_for_output(commands: str, output: str, variables: dict[str, str]) -> None:
-    until(lambda: equal(shell(commands, variables), output, commands.strip()))
+    eventually(lambda: equal(shell(commands, variables), output, commands.strip()), LONG_PATIENCE_S)
 
 
 def start_platform(command: str, last_line: str, variables: dict[str, str], folder: Path, at_end: ExitStack) -> subprocess.Popen[str]:
@@ -91,20 +90,20 @@ def follow(work: list[Step], variables: dict[str, str], folder: Path, at_end: Ex
         else:
             wait_for_output(commands, output, variables)
     platform.terminate()
-    equal(platform.wait(PATIENCE_S), 0, "the platform's exit code")
+    equal(platform.wait(LONG_PATIENCE_S), 0, "the platform's exit code")
 
 
 @case
 def the_commands_of_the_demo_give_its_output() -> None:
     with ExitStack() as at_end:
-        folder = Path(at_end.enter_context(Folder()))
+        folder = at_end.enter_context(temporary_folder())
         follow(steps("demo.md", {"http://127.0.0.1:8082": URLS["KAFKA_REST"]}), environment(folder, {}), folder, at_end)
 
 
 @case
 def the_commands_of_the_tutorial_give_its_output() -> None:
     with ExitStack() as at_end:
-        folder = Path(at_end.enter_context(Folder()))
+        folder = at_end.enter_context(temporary_folder())
         # The page starts the servers. Their leases kill them if the round fails.
         postgres, s3 = (at_end.enter_context(Server(name)) for name in ["postgres", "s3"])
         places = {f"{FOLDER}/postgres": postgres.folder, f"{FOLDER}/s3": s3.folder, "http://127.0.0.1:8083": URLS["CONNECT"],

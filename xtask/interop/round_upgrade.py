@@ -6,21 +6,18 @@ import os
 import subprocess
 import threading
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from pathlib import Path
-from unittest.mock import patch
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
-from brokers import CLI, Broker, Folder, kcat
-from folders import command_line
+from brokers import kcat
 from harness import PATIENCE_S, case, contains, equal, eventually, main, run
-from nodes import PORTS, member, settings_of
+from processes import AUTO_JOIN, BROKER, CLI, VOTERS, Cluster, command_line, node_address, temporary_folder
 from tiers import TIERED, directory_store, remote_ends
 
-AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
+AT = ",".join(map(node_address, VOTERS))
 PARTITIONS = 6
 # Release 0.1.4.
 LAST_RELEASE = "25ec8faf"
@@ -135,27 +132,16 @@ def demand_balancer_off() -> None:
 @case
 def a_cluster_of_the_last_release_upgrades_node_by_node_under_load() -> None:
     old_program = earlier_broker()
-    with Folder() as folder, ExitStack() as running:
-        common = directory_store(Path(folder) / "store") | {"confluent.balancer.enable": "false"}
-
-        def start(node: int) -> Broker:
-            return running.enter_context(member(Path(folder), node, settings_of(node) | common))
-
-        def start_old(node: int) -> Broker:
-            with patch("brokers.BINARY", old_program):
-                return start(node)
-
-        nodes = {node: start_old(node) for node in PORTS}
-        for broker in nodes.values():
-            broker.serving()
+    with temporary_folder() as folder, Cluster(AUTO_JOIN, directory_store(folder / "store"), "confluent.balancer.enable=false") as cluster:
+        cluster.launch(*VOTERS, program=old_program)
         create("plain")
         create("paid", configs=TIERED)
         create("wide", WIDE_PARTITIONS, segment_ms=3_600_000)
         plain, wide, paid, read, read_wide = [], [], [], [], []
         stop_writing, stop_reading = threading.Event(), threading.Event()
-        threads = running.enter_context(ThreadPoolExecutor(5))
-        running.callback(stop_writing.set)
-        running.callback(stop_reading.set)
+        threads = cluster.at_end.enter_context(ThreadPoolExecutor(5))
+        cluster.at_end.callback(stop_writing.set)
+        cluster.at_end.callback(stop_reading.set)
         writers = [threads.submit(write_plainly, stop_writing, plain, "plain", PARTITIONS),
                    threads.submit(write_plainly, stop_writing, wide, "wide", WIDE_PARTITIONS),
                    threads.submit(write_transactions, stop_writing, paid)]
@@ -169,17 +155,17 @@ def a_cluster_of_the_last_release_upgrades_node_by_node_under_load() -> None:
                                      str([client.exception() for client in [*writers, *readers] if client.done()])))
             await_uploads("paid")
 
-        def restart(node: int, start_program: Callable[[int], Broker]) -> None:
+        def restart(node: int, program: str | Path = BROKER) -> None:
             eventually(lambda: run([CLI, "-b", AT, "cluster", "health", "--before-stop", str(node)]))
-            equal(nodes[node].stop(), 0)
+            cluster.stop(node)
             wait_for_progress()
-            nodes[node] = start_program(node).serving()
+            cluster.launch(node, program=program)
             eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
 
         wait_for_progress()
         set_raise_delay(-1)
-        for node in PORTS:
-            restart(node, start)
+        for node in VOTERS:
+            restart(node)
             # The new program leads partitions that the old one follows.
             eventually(lambda: run([CLI, "-b", AT, "partition", "elect", "--execute"]))
             create(f"after-{node}")
@@ -190,12 +176,12 @@ def a_cluster_of_the_last_release_upgrades_node_by_node_under_load() -> None:
 
         # The held level allows a downgrade, and a node of the old release holds it too.
         contains(run([CLI, "-b", AT, "feature", "list"]), f"holds headwater.version at {TIERED_LEVEL}")
-        restart(3, start_old)
+        restart(3, old_program)
         set_raise_delay(2_000)
-        eventually(lambda: contains("".join(broker.said() for broker in nodes.values()), "until this node is upgraded"))
+        eventually(lambda: contains("".join(broker.said() for broker in cluster.running.values()), "until this node is upgraded"))
         wait_for_progress()
         equal(level(), TIERED_LEVEL)
-        restart(3, start)
+        restart(3)
         eventually(lambda: equal(level(), NEWEST_LEVEL))
         wait_for_progress()
         equal(cluster_settings(), ["version.raise.delay.ms"])
@@ -213,14 +199,14 @@ def a_cluster_of_the_last_release_upgrades_node_by_node_under_load() -> None:
         demand_stored("plain", plain)
         eventually(lambda: demand_stored("paid", paid))
         run([CLI, "-b", AT, "tier", "verify"])
-        for node in PORTS:
+        for node in VOTERS:
             demand_stored(f"after-{node}", range(PARTITIONS))
         eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
-        for broker in nodes.values():
+        for broker in cluster.running.values():
             equal(broker.stop(), 0)
         for name, partitions in [("plain", PARTITIONS), ("wide", WIDE_PARTITIONS)]:
-            demand_equal_replicas([broker.data for broker in nodes.values()], name, partitions)
-        refused = start_old(1)
+            demand_equal_replicas([broker.data for broker in cluster.running.values()], name, partitions)
+        refused = cluster.spawn(1, old_program)
         assert refused.process.wait(PATIENCE_S) != 0
         contains(refused.said(), f"the cluster's metadata is at headwater.version {NEWEST_LEVEL}")
 

@@ -5,16 +5,15 @@ The CPU time is that of the whole platform, with its broker. RECORDS in the envi
 import json
 import os
 import statistics
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from harness import case, equal, main
-from pipelines.process import Platform
+from pipelines.process import DefaultPlatform
+from processes import temporary_folder
 
 RECORDS = int(os.environ.get("RECORDS", "500000"))
 RUNS = int(os.environ.get("RUNS", "3"))
@@ -32,7 +31,7 @@ ABOVE_MEAN = "SELECT id, cents FROM orders WHERE cents > (SELECT AVG(cents) FROM
 class Shop:
     """A platform with orders, and a tenth as many customers."""
 
-    def __init__(self, platform: Platform, partitions: int, orders: int) -> None:
+    def __init__(self, platform: DefaultPlatform, partitions: int, orders: int) -> None:
         self.platform, self.partitions, self.orders = platform, partitions, orders
         self.producer = Producer({"bootstrap.servers": platform.at, "partitioner": "murmur2_random", "linger.ms": 0,
                                   "allow.auto.create.topics": False, "queue.buffering.max.messages": 2 * orders + 1})
@@ -93,12 +92,8 @@ class Shop:
 
 @contextmanager
 def shop(partitions: int, orders: int) -> Iterator[Shop]:
-    with tempfile.TemporaryDirectory() as folder:
-        platform = Platform(Path(folder))
-        try:
-            yield Shop(platform.serving(), partitions, orders)
-        finally:
-            platform.kill()
+    with temporary_folder() as folder, DefaultPlatform(folder) as platform:
+        yield Shop(platform.serving(), partitions, orders)
 
 
 @case

@@ -7,31 +7,28 @@ import functools
 import json
 import ssl
 import subprocess
-import tempfile
 import threading
 import time
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-from brokers import FIRST_PORT, Broker
+from harness import AT_END, SCRATCH
+from processes import Broker, address_of
 
 PACKAGE = "org.apache.kafka.common.security"
 PASSWORD = "alices-password"
-SASL_AT = f"127.0.0.1:{FIRST_PORT + 1}"
-MUTUAL_AT = f"127.0.0.1:{FIRST_PORT + 2}"
+SASL_AT = address_of("SASL")
+MUTUAL_AT = address_of("mutual TLS")
 # The sessions of this SASL_SSL listener are short.
-SHORT_AT = f"127.0.0.1:{FIRST_PORT + 3}"
-METRICS_AT = f"127.0.0.1:{FIRST_PORT + 4}"
+SHORT_AT = address_of("short sessions")
+METRICS_AT = address_of("metrics")
 
-SCRATCH = tempfile.TemporaryDirectory()
-FOLDER = Path(SCRATCH.name)
-CA = FOLDER / "ca.crt"
+CA = SCRATCH / "ca.crt"
 # A key with its certificate.
-ALICE = FOLDER / "alice.pem"
+ALICE = SCRATCH / "alice.pem"
 
 
 def openssl(words: str, given: bytes = b"") -> bytes:
-    return subprocess.run(["openssl", *words.split()], input=given, capture_output=True, check=True, cwd=FOLDER).stdout
+    return subprocess.run(["openssl", *words.split()], input=given, capture_output=True, check=True, cwd=SCRATCH).stdout
 
 
 def make_certificates() -> None:
@@ -40,7 +37,7 @@ def make_certificates() -> None:
     for name in ["broker", "alice"]:
         certificate = openssl(f"{new} -subj /O=test/CN={name} -keyout {name}.key -CA ca.crt -CAkey ca.key "
                               "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1,DNS:localhost")
-        (FOLDER / f"{name}.pem").write_bytes((FOLDER / f"{name}.key").read_bytes() + certificate)
+        (SCRATCH / f"{name}.pem").write_bytes((SCRATCH / f"{name}.key").read_bytes() + certificate)
 
 
 def base64url(data: bytes) -> str:
@@ -51,8 +48,8 @@ def publish_keys(*names: str) -> None:
     """The provider signs with the keys of the certificates, because new ones take time."""
     moduli = {name: openssl(f"rsa -in {name}.key -noout -modulus").decode().split("=")[1] for name in names}
     keys = [{"kty": "RSA", "kid": name, "e": "AQAB", "n": base64url(bytes.fromhex(n))} for name, n in moduli.items()]
-    (FOLDER / "public").mkdir(exist_ok=True)
-    (FOLDER / "public/jwks").write_text(json.dumps({"keys": keys}))
+    (SCRATCH / "public").mkdir(exist_ok=True)
+    (SCRATCH / "public/jwks").write_text(json.dumps({"keys": keys}))
 
 
 def token(key: str = "ca", audience: str = "kafka") -> str:
@@ -65,10 +62,10 @@ def token(key: str = "ca", audience: str = "kafka") -> str:
 def start_provider() -> str:
     """Gives the URL of the key set."""
     publish_keys("ca")
-    handler = functools.partial(SimpleHTTPRequestHandler, directory=str(FOLDER / "public"))
+    handler = functools.partial(SimpleHTTPRequestHandler, directory=str(SCRATCH / "public"))
     server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(FOLDER / "broker.pem")
+    context.load_cert_chain(SCRATCH / "broker.pem")
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return f"https://127.0.0.1:{server.server_port}/jwks"
@@ -78,11 +75,11 @@ def start() -> Broker:
     make_certificates()
     plain = f'{PACKAGE}.plain.PlainLoginModule required user_alice="{PASSWORD}" user_bob="{PASSWORD}";'
     settings = {
-        "listeners": f"PLAINTEXT://127.0.0.1:{FIRST_PORT},SASL://{SASL_AT},MUTUAL://{MUTUAL_AT},SHORT://{SHORT_AT}",
+        "listeners": f"PLAINTEXT://{address_of('broker')},SASL://{SASL_AT},MUTUAL://{MUTUAL_AT},SHORT://{SHORT_AT}",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL:SASL_SSL,MUTUAL:SSL,SHORT:SASL_SSL",
         "metrics.listener": METRICS_AT,
         "ssl.keystore.type": "PEM",
-        "ssl.keystore.location": FOLDER / "broker.pem",
+        "ssl.keystore.location": SCRATCH / "broker.pem",
         "ssl.truststore.type": "PEM",
         "ssl.truststore.location": CA,
         "ssl.client.auth": "required",
@@ -103,6 +100,4 @@ def start() -> Broker:
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:alice",
     }
-    broker = Broker(FOLDER, *(word for name, value in settings.items() for word in ["--set", f"{name}={value}"]))
-    broker.serving()
-    return broker
+    return AT_END.enter_context(Broker(SCRATCH, settings)).serving()

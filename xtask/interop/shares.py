@@ -6,14 +6,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from confluent_kafka import Producer
-from confluent_kafka.admin import (
-    AdminClient,
-    AlterConfigOpType,
-    ConfigEntry,
-    ConfigResource,
-    NewTopic,
-    ResourceType,
-)
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
 from harness import PATIENCE_S, bootstrap, equal, eventually, topic
 from java_tools import HOME

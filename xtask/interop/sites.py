@@ -1,24 +1,16 @@
 """What the rounds of disaster recovery share: clusters of one broker, a load of orders in Avro, and librdkafka as their judge."""
 import json
-import os
 import threading
 from collections import Counter
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from confluent_kafka import (
-    OFFSET_BEGINNING,
-    Consumer,
-    KafkaError,
-    Producer,
-    TopicPartition,
-)
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
-from connectors.process import Broker, Program, say, until
-from harness import PATIENCE_S, equal, run
+from consumers import read_to_end
+from harness import LONG_PATIENCE_S, PATIENCE_S, equal, eventually, run, say
+from processes import CLI
 
-PLATFORM, CLI = os.environ["HEADWATER_PLATFORM"], os.environ["HEADWATER_CLI"]
 PARTITIONS = 3
 REGIONS = ["north", "east", "south", "west"]
 # Each phase writes at least so many orders, and so many are written while the standby is frozen.
@@ -30,8 +22,7 @@ SMALL_LAG = 2_000
 QUICK_BROKER = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.min.session.timeout.ms=1000",
                 "group.streams.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=100",
                 "group.streams.heartbeat.interval.ms=500", "group.initial.rebalance.delay.ms=0",
-                "group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-                "metrics.listener="]
+                "group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
 QUICK_MIRROR = ["--config", "mirror.sync.interval.ms=500", "--config", "mirror.cutover.quiet.ms=1000"]
 ORDER = {"type": "record", "name": "Order",
          "fields": [{"name": "id", "type": "long"}, {"name": "region", "type": "string"}, {"name": "amount", "type": "long"}]}
@@ -67,14 +58,11 @@ def encode(schema_id: int, number: int) -> bytes:
     return b"\0" + schema_id.to_bytes(4) + avro_long(number) + avro_long(len(region)) + region.encode() + avro_long(amount)
 
 
-class Site(Broker):
-    """A cluster of one broker."""
+class Site:
+    """What an operator and the clients do with a cluster."""
 
-    def __init__(self, name: str, folder: Path, port: int) -> None:
-        self.at = f"127.0.0.1:{port}"
-        (folder / name).mkdir()
-        command = [PLATFORM, "broker", "--listen", str(port), *(f"--set={it}" for it in QUICK_BROKER)]
-        Program.__init__(self, name, command, folder / name, port)
+    name: str
+    at: str
 
     def client(self, more: dict[str, Any]) -> dict[str, Any]:
         return {"bootstrap.servers": self.at, "log_level": 0, **more}
@@ -89,20 +77,8 @@ class Site(Broker):
         return {name: len(it.partitions) for name, it in found.items()}
 
     def read(self, topic: str, isolation: str = "read_committed") -> list[Record]:
-        settings = {"group.id": "judge", "enable.auto.commit": False, "enable.partition.eof": True, "isolation.level": isolation,
-                    "fetch.wait.max.ms": 10, "check.crcs": True}
-        reader, left, records = Consumer(self.client(settings)), set(range(self.topics()[topic])), []
-        reader.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in left])
-        while left:
-            message = reader.poll(PATIENCE_S)
-            assert message is not None, f"{self.name} sends nothing for {topic}"
-            if error := message.error():
-                equal(error.code(), KafkaError._PARTITION_EOF, f"an error of {topic}")
-                left.discard(message.partition())
-            else:
-                records.append(Record(message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value()))
-        reader.close()
-        return sorted(records)
+        messages = read_to_end(self.at, topic, self.topics()[topic], isolation)
+        return sorted(Record(it.partition(), it.offset(), it.timestamp()[1], it.key(), it.value()) for it in messages)
 
     def follow(self, source: "Site", *words: str) -> list[str]:
         """Returns the topics that have a conflict."""
@@ -117,7 +93,7 @@ class Site(Broker):
             equal({it["name"]: it["state"] for it in described["topics"]}, wanted, f"the topics of {self.name}")
             assert described["lag"] is not None and described["lag"] < SMALL_LAG, f"the lag is {described['lag']}"
 
-        until(check)
+        eventually(check, LONG_PATIENCE_S)
 
 
 class Orders:
@@ -160,7 +136,7 @@ class Load:
 
     def await_orders(self) -> None:
         wanted = len(self.orders.acknowledged) + ORDERS_PER_PHASE
-        until(lambda: equal(min(len(self.orders.acknowledged), wanted), wanted, "acknowledged orders"))
+        eventually(lambda: equal(min(len(self.orders.acknowledged), wanted), wanted, "acknowledged orders"), LONG_PATIENCE_S)
 
     def end(self, is_clean: bool) -> None:
         self.ended.set()

@@ -3,16 +3,15 @@
 The input grows until the last kill is over, so every kill strikes a system that has work left.
 The systems' logs go to the standard error.
 """
-import signal
 import subprocess
 import threading
 
 from confluent_kafka import Producer
 
 import maven
-from folders import CLI, command_line
-from harness import equal, eventually, run, topic
-from under_fire import PATIENCE_S, same_records, say
+from harness import equal, run, same_records, say, topic
+from processes import CLI, Program, command_line
+from processes.cluster import PATIENCE_S
 
 
 def java(cluster, name):
@@ -65,32 +64,15 @@ class Input:
         return range(self.count)
 
 
-class System:
+class System(Program):
     """One process that is killed and started again. `output` gives the values that it has committed."""
 
+    patience_s, stop_s, stdin = 2 * PATIENCE_S, PATIENCE_S, subprocess.PIPE
+
     def __init__(self, cluster, words, output):
-        self.cluster, self.words, self.output = cluster, words, output
-        self.log = cluster.folder / "system.txt"
-        self.start()
+        self.cluster, self.output = cluster, output
+        super().__init__("the system", words, cluster.folder, cluster.folder / "system.txt")
         cluster.at_end.callback(self.end)
-
-    def start(self, *more):
-        say("start of the system")
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen([*self.words, *more], stdin=subprocess.PIPE, stdout=log, stderr=log,
-                                            cwd=self.cluster.folder)
-
-    def said(self):
-        return self.log.read_text(errors="replace")
-
-    def wait_until(self, check):
-        """As `eventually`, but fails at once if the process has ended."""
-        def while_alive():
-            if self.process.poll() is not None:
-                raise RuntimeError(f"the system has ended with {self.process.returncode}: {self.said()[-400:]}")
-            return check()
-
-        return eventually(while_alive, 2 * PATIENCE_S)
 
     def wait_for_progress(self):
         """Waits until the output has grown twice, because the first growth may stem from an earlier commit."""
@@ -102,32 +84,28 @@ class System:
         """Leaves the process frozen at a moment when `find` finds something, and gives that."""
         def attempt():
             assert find(), "the system is not in the midst of its work"
-            self.process.send_signal(signal.SIGSTOP)
+            self.freeze()
             found = None
             try:
                 found = find()
             finally:
                 if not found:
-                    self.process.send_signal(signal.SIGCONT)
+                    self.thaw()
             assert found, "the system has finished its work before the freeze"
             return found
 
         return self.wait_until(attempt)
 
-    def kill(self):
-        say("SIGKILL to the system")
-        self.process.kill()
-        self.process.wait()
-
     def kill_in_a_transaction(self):
         self.freeze_when(lambda: open_transactions(self.cluster))
+        say("SIGKILL to the system")
         self.kill()
 
     def survive_a_killed_coordinator(self):
         """Kills the node that coordinates an open transaction. The output must grow before the node returns."""
         node = self.freeze_when(lambda: open_transactions(self.cluster))[0]["coordinator"]
-        self.cluster.stop(node, signal.SIGKILL)
-        self.process.send_signal(signal.SIGCONT)
+        self.cluster.kill(node)
+        self.thaw()
         self.wait_for_progress()
         self.cluster.start(node)
 

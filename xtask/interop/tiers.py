@@ -2,22 +2,16 @@
 import json
 import os
 import subprocess
-from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-from brokers import Broker
-from connectors.process import Server
-from folders import command_line
-from harness import PATIENCE_S, equal, topic
-from java_tools import SCRATCH
+from harness import AT_END, PATIENCE_S, equal, topic
+from processes import Broker, Server, command_line
 
 KEY, SECRET, REGION = "connect", "connect-secret", "us-east-1"
 # Such a topic soon has its records only in the store.
 TIERED = ["remote.storage.enable=true", "retention.ms=-1", "local.retention.ms=1000"]
-AT_END = ExitStack()
-AT_END.callback(SCRATCH.cleanup)
 # The brokers inherit it, so no proxy of the machine gets their requests.
 os.environ["NO_PROXY"] = os.environ["no_proxy"] = "127.0.0.1"
 
@@ -42,9 +36,8 @@ class Prefix:
         return {**{f"remote.log.storage.{key}": value for key, value in store.items()},
                 "remote.log.manager.task.interval.ms": 500}
 
-    def broker(self, folder: Path | str, secret: str = SECRET) -> Broker:
-        Path(folder).mkdir(exist_ok=True)
-        return Broker(folder, *(f"--set={key}={value}" for key, value in self.settings(secret=secret).items())).serving()
+    def broker(self, folder: Path, secret: str = SECRET) -> Broker:
+        return Broker(folder, self.settings(secret=secret)).serving()
 
     def url(self, key: str) -> str:
         return f"http://127.0.0.1:{self.port}/lake/{self.name}/{key}"

@@ -5,14 +5,14 @@ HEADWATER_WORKLOADS names a build of the example `workloads`. Without it, cargo 
 import functools
 import os
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 
-from brokers import Broker, Folder
-from folders import command_line
 from harness import run
+from processes import Broker, command_line, temporary_folder
+from processes.program import cpu_ticks
 from systems import System, java
 
 ROOT = Path(__file__).parents[2]
@@ -33,11 +33,11 @@ def our_program():
     return Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/examples/workloads"
 
 
-class Site:
+class Workloads:
     """The broker's address, a folder, and the programs that run there."""
 
-    def __init__(self, at, folder, at_end):
-        self.at, self.folder, self.at_end = at, folder, at_end
+    def __init__(self, broker):
+        self.at, self.folder, self.at_end = broker.at, broker.folder, broker.at_end
         self.hour_ms = int(time.time() * 1000) // HOUR_MS * HOUR_MS - HOUR_MS
 
     @functools.cached_property
@@ -69,32 +69,15 @@ class Site:
 
 @contextmanager
 def site_with(*topics):
-    settings = [word for setting in GROUPS for word in ("--set", setting)]
-    with Folder() as folder, Broker(folder, *settings).serving() as broker, ExitStack() as at_end:
+    with temporary_folder() as folder, Broker(folder, *GROUPS).serving() as broker:
         for topic in topics:
             command_line("-b", broker.at, "topic", "create", topic, "-p", PARTITIONS)
-        yield Site(broker.at, Path(folder), at_end)
+        yield Workloads(broker)
 
 
 def cpu_seconds(system):
     """User and system time, without Java's compilers."""
-    def ticks(stat):
-        return sum(map(int, stat.rsplit(")", 1)[1].split()[11:13]))
-
-    process = Path(f"/proc/{system.process.pid}")
+    process = Path(f"/proc/{system.pid}")
     threads = [stat.read_text() for stat in process.glob("task/*/stat")]
-    compilers = sum(ticks(stat) for stat in threads if "CompilerThre" in stat)
-    return (ticks((process / "stat").read_text()) - compilers) / os.sysconf("SC_CLK_TCK")
-
-
-def wait_for(system, progress, goal):
-    """Waits as long as the progress grows, and gives the first value that has reached the goal."""
-    def grown():
-        now = progress()
-        assert now > reached, f"the progress stands at {now} of {goal}"
-        return now
-
-    reached = progress()
-    while reached < goal:
-        reached = system.wait_until(grown)
-    return reached
+    compilers = sum(cpu_ticks(stat) for stat in threads if "CompilerThre" in stat)
+    return (cpu_ticks((process / "stat").read_text()) - compilers) / os.sysconf("SC_CLK_TCK")

@@ -9,9 +9,9 @@ import botocore.exceptions
 import duckdb
 import psycopg
 
-from connectors.process import Server, send
 from connectors.sources import MongoDb, Source, postgres_login
 from connectors.topics import version_in
+from processes import Server, send
 
 KAFKA = "org.apache.kafka.connect.transforms."
 PREDICATES = {"predicates": "tombstone,documents", "predicates.tombstone.type": KAFKA + "predicates.RecordIsTombstone",

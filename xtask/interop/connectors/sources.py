@@ -9,7 +9,8 @@ import psycopg
 import pymongo
 import pymysql
 
-from connectors.process import PATIENCE_S, Server
+from harness import LONG_PATIENCE_S
+from processes import Server
 
 # A server that was killed causes these.
 OUTAGES = (psycopg.OperationalError, pymysql.OperationalError, pymysql.InterfaceError, pymysql.InternalError, pymongo.errors.PyMongoError)
@@ -106,7 +107,7 @@ class Sql(Source):
 
 
 def postgres_login(port: int) -> psycopg.Connection[Any]:
-    return psycopg.connect(host="127.0.0.1", port=port, user="postgres", password="headwater-test", connect_timeout=PATIENCE_S)
+    return psycopg.connect(host="127.0.0.1", port=port, user="postgres", password="headwater-test", connect_timeout=LONG_PATIENCE_S)
 
 
 class Postgres(Sql):
@@ -129,7 +130,7 @@ class MySql(Sql):
 
     def connect(self) -> Any:
         return pymysql.connect(host="127.0.0.1", port=self.port, user="connect", password="connect", database="shop",
-                               connect_timeout=PATIENCE_S, init_command=f"SET {self.RECURSION_LIMIT} = 1000000000")
+                               connect_timeout=LONG_PATIENCE_S, init_command=f"SET {self.RECURSION_LIMIT} = 1000000000")
 
     def settings(self) -> dict[str, object]:
         return {"database.hostname": "127.0.0.1", "database.port": self.port, "database.user": "connect", "database.password": "connect",
@@ -150,7 +151,7 @@ class MongoDb(Source):
                 "collection.include.list": f"shop.{self.table}"}
 
     def create(self) -> None:
-        self.client = pymongo.MongoClient("127.0.0.1", self.port, replicaSet="rs0", serverSelectionTimeoutMS=1000 * PATIENCE_S)
+        self.client = pymongo.MongoClient("127.0.0.1", self.port, replicaSet="rs0", serverSelectionTimeoutMS=1000 * LONG_PATIENCE_S)
         self.collection = self.client.shop.create_collection(self.table)
 
     @staticmethod

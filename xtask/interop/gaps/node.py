@@ -1,40 +1,23 @@
 """The platform of one seed, with one topic and the user's clients and commands."""
 import json
-import os
 import subprocess
 import time
-from collections.abc import Callable
 from concurrent.futures import Future
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Self
 
-from confluent_kafka import (
-    OFFSET_BEGINNING,
-    Consumer,
-    KafkaError,
-    KafkaException,
-    TopicCollection,
-    TopicPartition,
-)
-from confluent_kafka.admin import (
-    AdminClient,
-    AlterConfigOpType,
-    ConfigEntry,
-    ConfigResource,
-    OffsetSpec,
-)
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, OffsetSpec
 
-from connectors.process import QUICK_WORKER, Program, send
+from harness import eventually
+from processes import CLI, QUICK_GROUPS, QUICK_WORKER, Platform, address_of, send
 
-T = TypeVar("T")
 TOPIC = "stock"
 DEAD_LETTERS = f"{TOPIC}.iceberg-dlq"
-# The broker, the registry, the worker and the broker's admin port.
-PORTS = 4
 # Only a seed that fails waits this long.
 PATIENCE_S = 120
-BROKER = {"group.initial.rebalance.delay.ms": 0, "group.min.session.timeout.ms": 1000, "auto.create.topics.enable": "false",
+BROKER = {**QUICK_GROUPS, "auto.create.topics.enable": "false",
           "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "log.initial.task.delay.ms": 0,
           "log.retention.check.interval.ms": 1000, "log.cleaner.backoff.ms": 1000}
 TIERING = {"remote.log.storage.system.enable": "true", "remote.log.manager.task.interval.ms": 1000,
@@ -43,17 +26,8 @@ TIERING = {"remote.log.storage.system.enable": "true", "remote.log.manager.task.
 SESSION = {"session.timeout.ms": 12_000, "heartbeat.interval.ms": 1000}
 WORKER = {**QUICK_WORKER, **SESSION, **{f"consumer.{key}": it for key, it in SESSION.items()}, "iceberg.refresh.interval.ms": 1000}
 
-
-def wait(check: Callable[[], T]) -> T:
-    """Repeats the check while it raises an AssertionError. The pauses grow, because many seeds share the processor."""
-    began = time.monotonic()
-    while True:
-        try:
-            return check()
-        except (AssertionError, KafkaException):
-            if time.monotonic() > began + PATIENCE_S:
-                raise
-        time.sleep(min(0.3 + (time.monotonic() - began) / 5, 3))
+# The pauses are long, because many seeds share the processor.
+wait = partial(eventually, seconds=PATIENCE_S, pause_s=1, errors=(AssertionError, KafkaException))
 
 
 def results(futures: dict[Any, Future]) -> dict[Any, Any]:
@@ -68,41 +42,30 @@ class Description(NamedTuple):
     ends: list[int]
 
 
-class Node(Program):
-    def __init__(self, folder: Path, port: int, is_tiered: bool) -> None:
-        self.at, self.worker, self.admin_port, self.data = f"127.0.0.1:{port}", port + 2, port + 3, folder / "data"
-        self.client = {"bootstrap.servers": self.at, "log_level": 0, "reconnect.backoff.max.ms": 500}
-        broker = {**BROKER, "log.dirs": self.data, "metrics.listener": f"127.0.0.1:{self.admin_port}",
-                  **({**TIERING, "remote.log.storage.url": f"file://{folder}/store"} if is_tiered else {})}
+class SeedPlatform(Platform):
+    patience_s = PATIENCE_S
+
+    def __init__(self, folder: Path, name: str, is_tiered: bool) -> None:
+        self.metrics = address_of(f"{name} metrics")
         (folder / "store").mkdir()
-        command = [os.environ["HEADWATER_PLATFORM"], "--without=sql,rest,console", f"--broker-listen={port}", f"--registry-listen={port + 1}",
-                   f"--connect-listen={self.worker}", *(f"--set={key}={value}" for key, value in broker.items()),
-                   *(f"--connect-set={key}={value}" for key, value in {**WORKER, "iceberg.warehouse": folder / "lake"}.items())]
-        super().__init__("the platform", command, folder, port)
+        tiering = {**TIERING, "remote.log.storage.url": f"file://{folder}/store"} if is_tiered else {}
+        worker = {f"connect.{key}": value for key, value in {**WORKER, "iceberg.warehouse": folder / "lake"}.items()}
+        super().__init__(folder, BROKER, tiering, worker, f"metrics.listener={self.metrics}", services=["registry", "connect"], name=name,
+                         log=folder / "platform.log")
+        self.client = {"bootstrap.servers": self.at, "log_level": 0, "reconnect.backoff.max.ms": 500}
 
-    def start(self) -> None:
+    def serving(self) -> Self:
         self.__dict__.pop("admin", None)
-        with (self.folder / "platform.log").open("ab") as log:
-            self.spawn(log.fileno())
-
-    def serving(self) -> None:
-        def check() -> None:
-            self.must_live()
-            send(self.worker, "GET /connectors")
-
-        wait(check)
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait(PATIENCE_S)
+        self.call(self.connect, "GET /connectors")
+        return self
 
     @cached_property
     def admin(self) -> AdminClient:
         return AdminClient(self.client)
 
     def launch(self, *words: str) -> subprocess.Popen[str]:
-        worker = [f"--connect=127.0.0.1:{self.worker}"] * (words[0] == "iceberg")
-        command = [os.environ["HEADWATER_CLI"], "-b", self.at, *words, *worker, "-o", "json"]
+        worker = [f"--connect=127.0.0.1:{self.connect}"] * (words[0] == "iceberg")
+        command = [CLI, "-b", self.at, *words, *worker, "-o", "json"]
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def ask(self, *words: str) -> Any:
@@ -119,7 +82,7 @@ class Node(Program):
         return found[0]
 
     def connector(self, method: str, path: str) -> Any:
-        return send(self.worker, f"{method} /connectors/iceberg-{TOPIC}/{path}")
+        return send(self.connect, f"{method} /connectors/iceberg-{TOPIC}/{path}")
 
     def task_states(self) -> list[str]:
         status = self.connector("GET", "status")

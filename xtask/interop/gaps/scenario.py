@@ -1,7 +1,6 @@
 """The operations that a seed draws, and the checks between them."""
 import itertools
 import json
-import shutil
 import threading
 import time
 from collections import Counter
@@ -16,7 +15,7 @@ from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions, NewTopic
 
 from gaps.history import History, Log, Record, Wrong, key_bytes
-from gaps.node import DEAD_LETTERS, PATIENCE_S, TOPIC, Node, results, wait
+from gaps.node import DEAD_LETTERS, PATIENCE_S, TOPIC, SeedPlatform, results, wait
 from gaps.table import Contents, Gap, Table, number_in, path_of
 from harness import equal
 from lake.readers import open_duckdb
@@ -38,7 +37,7 @@ def database() -> duckdb.DuckDBPyConnection:
 
 
 class Scenario:
-    def __init__(self, seed: int, folder: Path, port: int) -> None:
+    def __init__(self, seed: int, folder: Path, name: str) -> None:
         self.seed, self.draw = seed, Random(seed)
         self.is_cdc, self.is_tiered = self.draw.random() < 0.4, self.draw.random() < 0.2
         self.is_compacted = not self.is_tiered and self.draw.random() < 0.7
@@ -50,7 +49,7 @@ class Scenario:
         if self.draw.random() < 0.3:
             # Each data file then has only some of a range's offsets.
             self.settings |= {"headwater.iceberg.partition.spec": "bucket(_kafka.offset, 3)"}
-        self.node, self.table, self.history = Node(folder, port, self.is_tiered), Table(folder / "lake/headwater" / TOPIC), History()
+        self.node, self.table, self.history = SeedPlatform(folder, name, self.is_tiered), Table(folder / "lake/headwater" / TOPIC), History()
         self.serials, self.began = itertools.count(), time.monotonic()
         self.steps: list[str] = []
         self.reasons: set[str] = set()
@@ -176,7 +175,7 @@ class Scenario:
 
     def compaction(self) -> None:
         def check() -> set[int]:
-            self.node.ask("log", "compact", TOPIC, f"--metrics=127.0.0.1:{self.node.admin_port}")
+            self.node.ask("log", "compact", TOPIC, f"--metrics={self.node.metrics}")
             left = self.node.serials()
             places = Counter((self.history.records[it].partition, self.history.records[it].key) for it in left)
             assert max(places.values(), default=1) == 1, "the topic is not compacted"
@@ -217,9 +216,8 @@ class Scenario:
         """A tiered topic is restored from its store instead."""
         if not self.is_tiered:
             self.measure()
-            self.node.stop()
-            shutil.rmtree(self.node.folder / "backup", ignore_errors=True)
-            shutil.copytree(self.node.data, self.node.folder / "backup")
+            self.node.stop(verify=False)
+            self.node.back_up()
             self.backup = deepcopy(self.history.log)
             self.restart()
 
@@ -232,9 +230,7 @@ class Scenario:
         self.measure()
         self.node.kill()
         table, self.unread, self.is_restored = self.observe(), None, True
-        shutil.rmtree(self.node.data)
-        if self.backup:
-            shutil.copytree(self.node.folder / "backup", self.node.data)
+        self.node.restore()
         self.restart()
         log = deepcopy(self.backup) or self.restore_from_store()
         self.history.deleted.clear()

@@ -1,5 +1,5 @@
 """The statement for a table's current rows, as a task publishes it."""
-from connectors.process import Worker
+from processes import Worker
 
 
 def statement(worker: Worker, topic: str, table: str) -> str:

@@ -7,11 +7,12 @@ from decimal import Decimal
 from typing import Any, ClassVar
 
 import fastavro
-from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
+from confluent_kafka import Message, Producer
 
-from connectors.process import PATIENCE_S, Broker, Program, send, until
-from connectors.topics import consumer
+from consumers import Records
+from harness import LONG_PATIENCE_S, eventually
 from lake.readers import Row
+from processes import Platform, Registry, send
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 PARTITIONS = 2
@@ -21,23 +22,6 @@ CITIES = ["Accra", "São Paulo/Zona Sul = 100 %", None]
 MISFIT = b"misfit"
 
 
-class Records:
-    """The records of a topic, as a read_committed consumer gets them."""
-
-    def __init__(self, broker: Broker, topic: str) -> None:
-        self.topic, self.consumer = topic, consumer(broker)
-        self.messages: list[Message] = []
-
-    def read(self) -> list[Message]:
-        if not self.consumer.assignment():
-            found = self.consumer.list_topics(timeout=PATIENCE_S).topics.get(self.topic)
-            assert found and found.partitions, f"there is no topic {self.topic}"
-            self.consumer.assign([TopicPartition(self.topic, number, OFFSET_BEGINNING) for number in found.partitions])
-        while messages := self.consumer.consume(1000, 0):
-            self.messages += [it for it in messages if not it.error()]
-        return self.messages
-
-
 class Feed(ABC):
     """A topic with the setting headwater.iceberg.mode. A record's number is unique, and later ones have higher numbers."""
 
@@ -45,9 +29,9 @@ class Feed(ABC):
     # The types of columns before and after the schema change.
     TYPES: ClassVar[tuple[dict[str, str], dict[str, str]]]
 
-    def __init__(self, broker: Broker, registry: Program, topic: str) -> None:
+    def __init__(self, broker: Platform, registry: Registry, topic: str) -> None:
         self.registry, self.topic, self.table = registry, topic, f"headwater.{topic}"
-        self.records, self.dead_letters = Records(broker, topic), Records(broker, f"{topic}.iceberg-dlq")
+        self.records, self.dead_letters = Records(broker.at, topic), Records(broker.at, f"{topic}.iceberg-dlq")
         self.is_evolved, self.committed = False, 0
 
     @abstractmethod
@@ -85,7 +69,7 @@ class Feed(ABC):
             assert len(messages) == self.committed, f"the consumer has {len(messages)} of {self.committed} records of {self.topic}"
             return messages
 
-        return until(check)
+        return eventually(check, LONG_PATIENCE_S)
 
     def rows(self) -> list[Row]:
         return [row for it in self.messages() if MISFIT not in (it.value() or b"") and (row := self.row(it))]
@@ -140,7 +124,7 @@ class Avro(Feed):
     TYPES = ({"id": "int", "price": "float", "due": "date", "placed": "timestamptz"},
              {"id": "long", "price": "double", "note": "string", "address.floor": "int"})
 
-    def __init__(self, broker: Broker, registry: Program, topic: str) -> None:
+    def __init__(self, broker: Platform, registry: Registry, topic: str) -> None:
         super().__init__(broker, registry, topic)
         self.prefixes: dict[bool, bytes] = {}
         self.schemas: dict[bytes, Any] = {}
@@ -148,7 +132,7 @@ class Avro(Feed):
     def prefix(self) -> bytes:
         if self.is_evolved not in self.prefixes:
             schema, request = order_schema(self.is_evolved), f"POST /subjects/{self.topic}-value/versions"
-            prefix = b"\0" + until(lambda: send(self.registry.port, request, {"schema": json.dumps(schema)}))["id"].to_bytes(4)
+            prefix = b"\0" + eventually(lambda: send(self.registry.port, request, {"schema": json.dumps(schema)}), LONG_PATIENCE_S)["id"].to_bytes(4)
             self.prefixes[self.is_evolved], self.schemas[prefix] = prefix, fastavro.parse_schema(schema)
         return self.prefixes[self.is_evolved]
 

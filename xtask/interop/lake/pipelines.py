@@ -1,39 +1,23 @@
 """A broker, a registry and two workers that write topics to tables, and the comparison of each table with its topic."""
 import itertools
-import os
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Producer
 
-from brokers import FIRST_PORT, Folder
-from connectors.process import (
-    PATIENCE_S,
-    QUICK_WORKER,
-    Broker,
-    Program,
-    Server,
-    Worker,
-    say,
-    until,
-)
-from harness import equal, run
+from harness import LONG_PATIENCE_S, equal, run, say
 from lake.feeds import PARTITIONS, Avro, Bytes, Feed, Json, Plain
 from lake.readers import DuckDb, Lake, PyIceberg, Reader, Row
+from processes import CLI, QUICK_GROUPS, QUICK_WORKER, Platform, Program, Registry, Server, Watch, Worker, temporary_folder
 
 # The records of one feed in a transaction, and the transactions that one step writes at most.
 RECORDS, TRANSACTIONS = 12, 10
 PAUSE_S = 0.3
-# The status of a task that was fenced may say FAILED until its successor writes a new one.
 FAILED_S = 45
-# The distance from the broker's port.
-REGISTRY_PORT, WORKER_PORT = 10, 20
 
 
 def frozen(value: Any) -> Hashable:
@@ -58,34 +42,31 @@ class Pipelines:
     FEEDS: tuple[type[Feed], ...] = (Bytes, Json, Avro, Plain)
     TARGET_LAG_MS = 2000
 
-    def __init__(self, at_end: ExitStack, lake: Lake | None = None, first_port: int = FIRST_PORT) -> None:
-        platform = os.environ["HEADWATER_PLATFORM"]
-        self.folder = Path(at_end.enter_context(Folder()))
-        self.broker = at_end.enter_context(Broker(platform, self.folder, first_port)).listening()
-        port = first_port + REGISTRY_PORT
-        command = [platform, "registry", "--bootstrap-server", self.broker.at, "--listen", str(port)]
-        self.registry = at_end.enter_context(Program("the registry", command, self.folder, port))
+    def __init__(self, at_end: ExitStack, lake: Lake | None = None, name: str = "lake") -> None:
+        self.folder = at_end.enter_context(temporary_folder())
+        self.broker = at_end.enter_context(Platform(self.folder, QUICK_GROUPS, name=f"{name} broker")).serving()
+        self.registry = at_end.enter_context(Registry(self.broker.at, name=f"{name} registry"))
         self.lake = lake or Lake(at_end)
-        settings = {**QUICK_WORKER, **self.lake.settings(), "iceberg.refresh.interval.ms": 500,
-                    "schema.registry.url": f"http://127.0.0.1:{port}"}
-        self.workers = [at_end.enter_context(kind([platform, "connect"], self.broker, first_port + WORKER_PORT + number, "lake", settings))
+        settings = {**QUICK_WORKER, **self.lake.settings(), "iceberg.refresh.interval.ms": 500, "schema.registry.url": self.registry.url}
+        self.workers = [at_end.enter_context(kind(self.broker, "lake", settings, name=f"{name} worker {number}"))
                         for number, kind in enumerate(self.WORKERS)]
+        self.watch = Watch(self.workers, self.broker, self.registry, failed_s=FAILED_S)
         self.workers[0].call("GET /health")
         self.pyiceberg, self.duckdb = PyIceberg(self.lake), DuckDb(self.lake)
         self.readers: list[Reader] = [self.pyiceberg, self.duckdb]
         self.bytes, self.json, self.avro, *_ = self.feeds = [self.feed(kind) for kind in self.FEEDS]
-        self.numbers, self.failed_since, self.failure = itertools.count(), None, None
+        self.numbers, self.failure = itertools.count(), None
         self.producers = {fate: Producer({"bootstrap.servers": self.broker.at, "transactional.id": fate, "log_level": 0})
                           for fate in ["committed", "aborted"]}
         for producer in self.producers.values():
-            producer.init_transactions(PATIENCE_S)
+            producer.init_transactions(LONG_PATIENCE_S)
 
     @property
     def plain(self) -> Plain:
         return self.feeds[self.FEEDS.index(Plain)]
 
     def command_line(self, *words: str, fails: bool = False) -> str:
-        return run([os.environ["HEADWATER_CLI"], "-b", self.broker.at, *words], fails=fails)
+        return run([CLI, "-b", self.broker.at, *words], fails=fails)
 
     def iceberg(self, *words: str, fails: bool = False) -> str:
         return self.command_line("iceberg", *words, "--connect", f"127.0.0.1:{self.workers[0].port}", fails=fails)
@@ -118,9 +99,9 @@ class Pipelines:
             for fate, producer in self.producers.items():
                 for number, feed in itertools.product(itertools.islice(self.numbers, RECORDS // 2), self.feeds):
                     feed.committed += feed.produce(producer, number, has_misfits) * (fate == "committed")
-                equal(producer.flush(PATIENCE_S), 0, "unsent records")
-        self.producers["aborted"].abort_transaction(PATIENCE_S)
-        self.producers["committed"].commit_transaction(PATIENCE_S)
+                equal(producer.flush(LONG_PATIENCE_S), 0, "unsent records")
+        self.producers["aborted"].abort_transaction(LONG_PATIENCE_S)
+        self.producers["committed"].commit_transaction(LONG_PATIENCE_S)
 
     @contextmanager
     def writing(self, pause_s: float = PAUSE_S, transactions: int = TRANSACTIONS) -> Iterator[None]:
@@ -158,32 +139,13 @@ class Pipelines:
 
     def wait(self, check: Callable[[], object]) -> None:
         """Repeats the check. Once a wait has failed, the later ones fail at once."""
-        def attempt() -> None:
-            try:
-                check()
-            except AssertionError as error:
-                if time.monotonic() > looked[-1] + 10:
-                    looked.append(time.monotonic())
-                    say(f"waiting, because {error}")
-                    self.watch()
-                raise
-
         if self.failure:
             raise RuntimeError(f"an earlier case has failed: {self.failure}")
-        looked = [time.monotonic()]
         try:
-            until(attempt)
+            self.watch.wait_until(check)
         except Exception as error:
             self.failure = error
             raise
-
-    def watch(self) -> None:
-        for program in [self.broker, self.registry, *self.workers]:
-            program.must_live()
-        failed = [it for it in self.workers[0].tasks() if it["state"] == "FAILED"]
-        self.failed_since = (self.failed_since or time.monotonic()) if failed else None
-        if failed and time.monotonic() > self.failed_since + FAILED_S:
-            raise RuntimeError(f"tasks have failed: {failed}")
 
     def arrived(self, table: str, count: int) -> None:
         """Waits until the manifests list so many rows. That costs less than reading them."""

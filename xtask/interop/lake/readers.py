@@ -14,7 +14,7 @@ from pyiceberg.exceptions import NoSuchTableError
 from pyiceberg.table import Table
 
 import maven
-from connectors.process import Server
+from processes import Server
 
 Row = dict[str, Any]
 # In the order in which DuckDB must load them.

@@ -3,7 +3,6 @@
 The topic has JSON. While its mode expects a schema id, each value is a dead letter. With the right mode it can become a row.
 """
 import json
-import os
 import random
 import subprocess
 from contextlib import suppress
@@ -11,11 +10,11 @@ from typing import Any
 
 from confluent_kafka import Producer
 
-from connectors.process import PATIENCE_S, say
-from harness import contains, equal
+from harness import LONG_PATIENCE_S, contains, equal, say
 from lake.feeds import MISFIT, Json
 from lake.pipelines import Pipelines, same_rows
 from lake.readers import Row
+from processes import CLI
 
 WRONG_MODE = "value_schema_id_prefix"
 # A dead letter with a larger value is written without it.
@@ -36,7 +35,7 @@ class Replays:
         site.command_line("topic", "create", self.dead, "-p", "1", "--config", f"max.message.bytes={LETTER_BYTES_MAX}")
 
     def start(self, *words: str) -> subprocess.Popen[str]:
-        command = [os.environ["HEADWATER_CLI"], "-b", self.site.broker.at, *words, "-o", "json"]
+        command = [CLI, "-b", self.site.broker.at, *words, "-o", "json"]
         return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
 
     def start_replay(self, *flags: str) -> subprocess.Popen[str]:
@@ -101,12 +100,12 @@ class Replays:
         """Returns when the sink has passed the records. None is a tombstone, which any mode accepts."""
         for _ in range(count):
             self.feed.committed += self.feed.produce(self.producer, 13 * next(self.site.numbers), False)
-        equal(self.producer.flush(PATIENCE_S), 0, "unsent records")
+        equal(self.producer.flush(LONG_PATIENCE_S), 0, "unsent records")
         self.site.wait(lambda: equal(json.loads(self.site.iceberg("status", self.topic, "-o", "json"))[0]["lag"], 0, "the lag"))
 
     def add_letter(self, value: bytes | None, **more: Any) -> None:
         self.producer.produce(self.dead, value, **more)
-        equal(self.producer.flush(PATIENCE_S), 0, "unsent records")
+        equal(self.producer.flush(LONG_PATIENCE_S), 0, "unsent records")
 
     def compare(self, wanted: list[Row]) -> None:
         self.site.wait(lambda: same_rows(self.site.pyiceberg.rows(self.feed.table), wanted, self.feed.table))

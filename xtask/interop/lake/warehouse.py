@@ -1,29 +1,27 @@
 """Tables of the built-in catalog, in a directory or a bucket, and kills that strike during commits and merges."""
 import json
 import re
-import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cached_property
+from typing import Any
 
 import duckdb
 from pyarrow import fs
 from pyiceberg.table import StaticTable, Table
 
-from brokers import FIRST_PORT, Folder
-from connectors.process import PATIENCE_S, Server, Worker, say
-from harness import equal
+from harness import LONG_PATIENCE_S, equal, say
 from lake.feeds import Avro, Bytes, Feed, Json
-from lake.pipelines import WORKER_PORT, Pipelines
+from lake.pipelines import Pipelines
 from lake.readers import Lake, Row, s3_properties
+from processes import Server, Worker, port_of, temporary_folder
 
 # The age at which snapshots expire and unused files are removed.
 AGE_MS = 5000
-MERGE_BEGINS = b"merging small files"
+MERGE_BEGINS = "merging small files"
 KILLS_MAX = 30
 # A table commits each second, and each commit should add a file.
 WRITE_PAUSE_S = 0.7
@@ -70,18 +68,16 @@ def live_files(table: Table) -> set[str]:
 class WatchedWorker(Worker):
     """It is killed as soon as it logs `fatal_line`."""
 
-    fatal_line: bytes | None = None
+    fatal_line: str | None = None
 
-    def start(self) -> None:
-        def follow(process: subprocess.Popen[bytes]) -> None:
-            for line in process.stdout:
-                if self.fatal_line and self.fatal_line in line:
-                    process.kill()
-                    self.fatal_line = None
-                sys.stderr.write(line.decode(errors="replace"))
+    def __init__(self, *arguments: Any, name: str) -> None:
+        super().__init__(*arguments, name=name, on_line=self.note)
 
-        self.spawn(subprocess.PIPE)
-        threading.Thread(target=follow, args=[self.process], daemon=True).start()
+    def note(self, line: str) -> None:
+        if self.fatal_line and self.fatal_line in line:
+            self.process.kill()
+            self.fatal_line = None
+        sys.stderr.write(line)
 
 
 class PyIcebergByPath:
@@ -108,7 +104,7 @@ class PrintedStatement:
         return self.site.duckdb.run(f"{self.statements[table].removesuffix(';')} WHERE {condition}")
 
 
-class Site(Pipelines):
+class WarehousePipelines(Pipelines):
     """One worker with the built-in catalog."""
 
     WORKERS = (WatchedWorker,)
@@ -116,8 +112,8 @@ class Site(Pipelines):
     TARGET_LAG_MS = 1000
     lake: Warehouse
 
-    def __init__(self, at_end: ExitStack, s3: Server, location: str, first_port: int) -> None:
-        super().__init__(at_end, Warehouse(s3, location, first_port + WORKER_PORT), first_port)
+    def __init__(self, at_end: ExitStack, s3: Server, location: str, name: str) -> None:
+        super().__init__(at_end, Warehouse(s3, location, port_of(f"{name} worker 0")), name)
         self.readers += [PyIcebergByPath(self.lake), PrintedStatement(self)]
         [self.worker] = self.workers
 
@@ -151,7 +147,7 @@ class Site(Pipelines):
         """Kills the worker until it dies between an upload and its commit."""
         for _ in range(KILLS_MAX):
             self.arrived(feed.table, len(feed.rows()))
-            before, end = self.lake.data_files(feed.table), time.monotonic() + PATIENCE_S
+            before, end = self.lake.data_files(feed.table), time.monotonic() + LONG_PATIENCE_S
             self.write()
             while not (new := self.lake.data_files(feed.table) - before):
                 assert time.monotonic() < end, f"{feed.table} gets no file"
@@ -168,7 +164,7 @@ class Site(Pipelines):
         """Writes until each table has been merged. The worker is killed when its first merge begins."""
         small: dict[str, set[str]] = {}
         self.wait(lambda: small.update({feed.table: live_files(self.pyiceberg.table(feed.table)) for feed in self.feeds}))
-        self.worker.fatal_line, end = MERGE_BEGINS, time.monotonic() + 2 * PATIENCE_S
+        self.worker.fatal_line, end = MERGE_BEGINS, time.monotonic() + 2 * LONG_PATIENCE_S
         while self.worker.fatal_line:
             assert time.monotonic() < end, "no merge begins"
             self.write()
@@ -185,15 +181,15 @@ class Site(Pipelines):
         self.wait(check)
 
 
-def start_sites(at_end: ExitStack, s3: Server) -> list[Site]:
+def start_sites(at_end: ExitStack, s3: Server) -> list[WarehousePipelines]:
     """One site with a directory whose name needs quoting, and one with a bucket."""
-    locations = [f"{at_end.enter_context(Folder())}/Jo's lake", "s3://lake/warehouse"]
-    sites = [Site(at_end, s3, location, FIRST_PORT + 30 * number) for number, location in enumerate(locations, 1)]
-    on_both(sites, Site.start)
+    locations = [f"{at_end.enter_context(temporary_folder())}/Jo's lake", "s3://lake/warehouse"]
+    sites = [WarehousePipelines(at_end, s3, location, f"site {number}") for number, location in enumerate(locations, 1)]
+    on_both(sites, WarehousePipelines.start)
     return sites
 
 
-def on_both(sites: list[Site], work: Callable[[Site], None]) -> None:
+def on_both(sites: list[WarehousePipelines], work: Callable[[WarehousePipelines], None]) -> None:
     """The sites mostly wait for commits, so they run at the same time."""
     with ThreadPoolExecutor() as pool:
         list(pool.map(work, sites))

@@ -6,12 +6,12 @@ from collections import Counter
 from decimal import ROUND_HALF_UP
 from typing import Any, NamedTuple
 
-from connectors.process import PATIENCE_S, say
+from harness import LONG_PATIENCE_S, say
 from pipelines.compare import differences, from_json
 from pipelines.databases import Database, Row
 from pipelines.migrations import Loss
 from pipelines.plan import Plan
-from pipelines.process import Platform, Status
+from pipelines.process import DefaultPlatform, Status
 from pipelines.reports import Report
 
 # The pause between two looks grows, because they slow a busy platform down.
@@ -59,7 +59,7 @@ def is_oversized_key(target: Target, text: str) -> bool:
 
 
 class Checker:
-    def __init__(self, plan: Plan, platform: Platform, shop: Database, copy: Database) -> None:
+    def __init__(self, plan: Plan, platform: DefaultPlatform, shop: Database, copy: Database) -> None:
         self.plan, self.platform, self.shop, self.copy = plan, platform, shop, copy
         self.sources: list[str] = []
         self.targets: list[Target] = []
@@ -93,7 +93,7 @@ class Checker:
                 earlier, moved = state, time.monotonic()
             elif not any(faults.values()) or time.monotonic() > moved + STILL_S:
                 break
-            if time.monotonic() > began + 2 * PATIENCE_S:
+            if time.monotonic() > began + 2 * LONG_PATIENCE_S:
                 break
             time.sleep(min(PAUSE_S + (time.monotonic() - began) / 10, PAUSE_MAX_S))
         say(f"seed {self.plan.seed}: {sum(map(bool, faults.values()))} of {len(faults)} results differ after {time.monotonic() - began:.0f} s")

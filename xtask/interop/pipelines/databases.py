@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 import psycopg
 import pymysql
 
-from connectors.process import PATIENCE_S
+from harness import LONG_PATIENCE_S
 
 Row = dict[str, Any]
 VIOLATIONS = (psycopg.IntegrityError, pymysql.IntegrityError)
@@ -84,7 +84,7 @@ class Postgres(Database):
 
     def connect(self, name: str | None) -> Any:
         return psycopg.connect(host="127.0.0.1", port=self.port, user=self.USER, password=self.PASSWORD, dbname=name or "postgres",
-                               autocommit=True, prepare_threshold=None, connect_timeout=PATIENCE_S)
+                               autocommit=True, prepare_threshold=None, connect_timeout=LONG_PATIENCE_S)
 
     def topic(self, prefix: str, table: str) -> str:
         return f"{prefix}.public.{table}"
@@ -94,7 +94,7 @@ class Postgres(Database):
 
     def drop(self) -> None:
         """This frees the slots, of which the server has ten."""
-        self.rows(f"SELECT pg_terminate_backend(pid, {PATIENCE_S * 1000}) FROM pg_stat_activity "
+        self.rows(f"SELECT pg_terminate_backend(pid, {LONG_PATIENCE_S * 1000}) FROM pg_stat_activity "
                   "WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker'")
         super().drop()
 
@@ -105,7 +105,7 @@ class MySql(Database):
 
     def connect(self, name: str | None) -> Any:
         return pymysql.connect(host="127.0.0.1", port=self.port, user=self.USER, password=self.PASSWORD, database=name, autocommit=True,
-                               connect_timeout=PATIENCE_S)
+                               connect_timeout=LONG_PATIENCE_S)
 
     def source(self, prefix: str) -> dict[str, object]:
         return super().source(prefix) | {"database.include.list": self.name, "database.server.id": 2 + zlib.crc32(prefix.encode()) // 4}

@@ -6,20 +6,12 @@ import traceback
 
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
-from connectors.process import until
-from connectors.topics import consumer
+from consumers import consumer
+from harness import LONG_PATIENCE_S, eventually
 from pipelines.check import Checker, Target
 from pipelines.databases import ENGINES
-from pipelines.plan import (
-    Change,
-    Check,
-    Plan,
-    StartCopies,
-    StartReport,
-    StartSources,
-    Step,
-)
-from pipelines.process import Platform
+from pipelines.plan import Change, Check, Plan, StartCopies, StartReport, StartSources, Step
+from pipelines.process import DefaultPlatform
 from pipelines.reports import Report
 from pipelines.semantics import KEY_OF_TOTALS
 
@@ -41,7 +33,7 @@ CONFLUENT_SINK = {"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnecto
 class Pipeline:
     """The sources `rows` and `events` have the topic prefixes of the same names. They may be one."""
 
-    def __init__(self, plan: Plan, platform: Platform, ports: dict[str, int]) -> None:
+    def __init__(self, plan: Plan, platform: DefaultPlatform, ports: dict[str, int]) -> None:
         self.plan, self.platform = plan, platform
         self.shop = ENGINES[plan.engine](ports[plan.engine], f"{plan.name}_shop")
         self.copy = ENGINES[plan.sink_engine](ports[plan.sink_engine], f"{plan.name}_copy")
@@ -136,7 +128,7 @@ class Pipeline:
             return any("pk.mode=record_value" in it.get("trace", "") for it in tasks)
 
         self.put(name, config | {"pk.mode": "record_key", "pk.fields": "PAGE"})
-        if until(refuses_window):
+        if eventually(refuses_window, LONG_PATIENCE_S):
             self.put(name, config | {"pk.mode": "record_value", "pk.fields": keys, "key.converter": "ByteArrayConverter"})
 
     def await_sources(self) -> None:
@@ -149,7 +141,7 @@ class Pipeline:
         self.is_streaming = True
 
     def await_mark(self, source: str, mark: bytes) -> None:
-        reader, topic = consumer(self.platform), self.shop.topic(source, "marks")
+        reader, topic = consumer(self.platform.at), self.shop.topic(source, "marks")
 
         def check() -> None:
             if not reader.assignment():
@@ -163,7 +155,7 @@ class Pipeline:
             raise AssertionError(f"{topic} lacks {mark!r}")
 
         try:
-            until(check)
+            eventually(check, LONG_PATIENCE_S)
         finally:
             reader.close()
 

@@ -14,13 +14,13 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
-from connectors.process import PATIENCE_S, say, until
-from connectors.topics import consumer
+from consumers import consumer
+from harness import LONG_PATIENCE_S, eventually, say
 from pipelines.check import STILL_S, complaints_of
 from pipelines.compare import from_json, plain
 from pipelines.databases import ENGINES, REFUSALS, Database, Row
 from pipelines.pipeline import AVRO, DEBEZIUM_SINK, PLAIN_KEY, UNWRAP, UPSERT
-from pipelines.process import Platform, Status
+from pipelines.process import DefaultPlatform, Status
 from pipelines.tree_tables import SmallShop
 from pipelines.trees import Query, Trees, listed
 
@@ -61,7 +61,7 @@ class View:
 class Views:
     """One thread at a time takes the steps of a seed, so its draws do not depend on timing."""
 
-    def __init__(self, seed: int, platform: Platform, ports: dict[str, int]) -> None:
+    def __init__(self, seed: int, platform: DefaultPlatform, ports: dict[str, int]) -> None:
         self.seed, self.name, self.platform, self.engine = seed, f"q{seed}", platform, engine_of(seed)
         chance = self.chance = random.Random(f"trees {seed}")
         self.declaration = DECLARATIONS[seed % len(DECLARATIONS)]
@@ -136,9 +136,9 @@ class Views:
                 return
 
             def check() -> None:
-                assert view.name.upper() not in self.platform.admin.list_topics(timeout=PATIENCE_S).topics, f"DROP has left the topic of {view.name}"
+                assert view.name.upper() not in self.platform.admin.list_topics(timeout=LONG_PATIENCE_S).topics, f"DROP has left the topic of {view.name}"
 
-            until(check)
+            eventually(check, LONG_PATIENCE_S)
 
     # Their parts.
 
@@ -200,7 +200,7 @@ class Views:
 
     def await_source(self) -> None:
         self.marks_count += 1
-        mark, topic, reader = f"mark {self.marks_count}.", self.shop.topic(self.name, f"{self.name}_marks"), consumer(self.platform)
+        mark, topic, reader = f"mark {self.marks_count}.", self.shop.topic(self.name, f"{self.name}_marks"), consumer(self.platform.at)
         self.shop.rows(f"INSERT INTO {self.name}_marks VALUES ({self.marks_count}, '{mark}')")
 
         def check() -> None:
@@ -215,7 +215,7 @@ class Views:
             raise AssertionError(f"{topic} lacks {mark}")
 
         try:
-            until(check)
+            eventually(check, LONG_PATIENCE_S)
         finally:
             reader.close()
 
@@ -317,7 +317,7 @@ def differences(reader: str, found: Answer, wanted: Answer) -> list[str]:
     return [f"the database has {rows(wanted)}", f"{reader} has {rows(found)}", f"{reader} lacks {rows(wanted - found)}, and adds {rows(found - wanted)}"]
 
 
-def check(seeds: list[Views], platform: Platform) -> None:
+def check(seeds: list[Views], platform: DefaultPlatform) -> None:
     """The sources have sent all changes. Equality is final if it lies between two statuses with the same counts and no lag."""
     views = {view.name: (seed, view, seed.wanted(view)) for seed in seeds for view in seed.running()}
     began = moved = time.monotonic()
@@ -356,7 +356,7 @@ def check(seeds: list[Views], platform: Platform) -> None:
                 pending.remove(name)
         if (before, faults) != earlier:
             earlier, moved = (before, faults), time.monotonic()
-        if time.monotonic() > min(moved + STILL_S, began + PATIENCE_S):
+        if time.monotonic() > min(moved + STILL_S, began + LONG_PATIENCE_S):
             for name in pending:
                 seed, view, wanted = views[name]
                 if name not in settled:

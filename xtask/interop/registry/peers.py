@@ -6,7 +6,6 @@ and `read` the input is a list of jobs. `read` prints an object with the values 
 import base64
 import functools
 import json
-import os
 import subprocess
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
@@ -15,28 +14,15 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from confluent_kafka.schema_registry import (
-    Schema,
-    SchemaReference,
-    SchemaRegistryClient,
-)
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
-from confluent_kafka.schema_registry.protobuf import (
-    ProtobufDeserializer,
-    ProtobufSerializer,
-)
+from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from google.protobuf import (
-    descriptor_pool,
-    json_format,
-    message_factory,
-    timestamp_pb2,
-    wrappers_pb2,
-)
+from google.protobuf import descriptor_pool, json_format, message_factory, timestamp_pb2, wrappers_pb2
 
-from brokers import clean_environment
 from harness import PATIENCE_S, bootstrap, equal
+from processes import CLI, clean_environment
 
 HERE = Path(__file__).parent
 GO_BUILD_S = 280
@@ -93,7 +79,7 @@ def node(verb: str, url: str, given: object) -> Any:
 
 
 def headwater(url: str, *words: str, text: str = "") -> str:
-    return output_of([os.environ["HEADWATER_CLI"], *words, "--registry", url, "--bootstrap-server", bootstrap()], text)
+    return output_of([CLI, *words, "--registry", url, "--bootstrap-server", bootstrap()], text)
 
 
 def consume(url: str, topic: str) -> list[Any]:
