@@ -2,11 +2,11 @@
 
 use crate::Error;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource,
     DescribeConfigs, TopicListing,
 };
-use headwater_metadata::internal::{TOPIC_RULES, TopicFacts, TopicRules, Violation};
+use headwater_settings::topic_rules::{TOPIC_RULES, TopicFacts, TopicRules, Violation};
 use headwater_types::ErrorCode;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,8 +148,10 @@ impl Report {
     }
 
     fn add<'a>(&mut self, topic: &str, violations: impl IntoIterator<Item = Violation<'a>>) {
-        self.violations.extend(violations.into_iter().map(|Violation { rule, value, .. }| {
-            Violated { topic: topic.to_owned(), value, rule: rule.to_string() }
+        self.violations.extend(violations.into_iter().map(|Violation { rule, value }| Violated {
+            topic: topic.to_owned(),
+            value,
+            rule: rule.to_string(),
         }));
     }
 }

@@ -6,15 +6,14 @@ use crate::Error;
 use crate::iceberg::dead_letter_topic;
 use crate::layout::{Layout, PROBE_TIMEOUT, timed_out};
 use futures_util::future::join_all;
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_metadata::extension::MirrorTopic;
+use headwater_client::{AdminClient, AdminError};
 use headwater_protocol::ApiKey;
 use headwater_protocol::extension::mirror::finding::{FAILURE, LAG};
 use headwater_protocol::extension::mirror::{action, finding, state};
 use headwater_protocol::messages::mirror::{
     DescribedMirror, DescribedMirrorPartition, DescribedMirrorTopic,
 };
+use headwater_types::mirrors::{DELETED_AT_SOURCE, FROZEN};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 
@@ -179,9 +178,8 @@ fn rank(code: i8) -> (bool, i8) {
 fn merge_topic(told: &[&DescribedMirrorTopic], has_source: bool) -> Option<TopicReport> {
     let newest =
         told.iter().max_by_key(|one| (rank(one.state), one.partition_count, one.failures.len()))?;
-    let is_deleted =
-        newest.failures.iter().any(|one| *one.reason == *MirrorTopic::DELETED_AT_SOURCE);
-    let is_frozen = newest.failures.iter().any(|one| *one.reason == *MirrorTopic::FROZEN);
+    let is_deleted = newest.failures.iter().any(|one| *one.reason == *DELETED_AT_SOURCE);
+    let is_frozen = newest.failures.iter().any(|one| *one.reason == *FROZEN);
     let state = match State::of(newest.state) {
         state @ (State::Stopped | State::Recovering) => state,
         _ if is_deleted => State::Deleted,

@@ -4,11 +4,13 @@
 //! another schema, and it reserves more ids than the backup has.
 
 use crate::Error;
-use headwater_client::core::{AdminError, Answers, Destination, Operation, Refusal, Subject};
 use headwater_client::internal::schema_ids::{
-    HISTORY_KEY, History, RESERVATION_KEY, RESERVED_IDS, STOP_EPOCH_JUMP, reservation,
+    HISTORY_KEY, History, RESERVATION_KEY, RESERVED_IDS, reservation,
 };
-use headwater_client::{AdminClient, MetadataRequestFor, environment};
+use headwater_client::{
+    AdminClient, AdminError, Answers, Destination, MetadataRequestFor, Operation, Refusal, Subject,
+    environment,
+};
 use headwater_consumer::{Consumer, ConsumerError, Isolation, Settings, StartAt};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::produce::{
@@ -19,9 +21,6 @@ use headwater_protocol::wire::Records;
 use headwater_tier::SavedRecord;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-// The registry counts the stops of mirrors by this distance.
-const _: () = assert!(STOP_EPOCH_JUMP == headwater_metadata::limits::MIRROR_STOP_EPOCH_JUMP);
 
 /// A batch has at most so many bytes, unless it has only one record.
 const BATCH_BYTES: usize = 256 << 10;
