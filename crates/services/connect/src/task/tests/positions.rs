@@ -139,7 +139,7 @@ async fn a_restored_cluster_is_read_from_its_backup_on() {
             task.handle.stop().await;
         }
         rig.broker.stop();
-        copy(rig.broker.folder(), backup.path());
+        copy(rig.broker.log_dir(), backup.path());
         rig.broker.restart();
         if is_stopped {
             task = rig.spawn(0, config);
@@ -152,7 +152,7 @@ async fn a_restored_cluster_is_read_from_its_backup_on() {
             task.pause(&rig).await
         }
         rig.broker.lose_disk();
-        copy(backup.path(), rig.broker.folder());
+        copy(backup.path(), rig.broker.log_dir());
         rig.broker.restart();
         rig.feed(100..refill).await;
         if is_stopped {
