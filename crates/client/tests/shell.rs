@@ -1,5 +1,5 @@
 //! Tests the tokio shell against in-memory brokers. The clock is paused and advances only when all tasks are idle, so
-//! no test waits in real time.
+//! no test waits in real time. Only `tcp` uses real sockets.
 
 // Tests may panic on unexpected results.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
@@ -8,6 +8,7 @@ mod failures;
 mod fake;
 mod sessions;
 mod sweeps;
+mod tcp;
 
 use fake::{Handler, MemoryTransport, ReceivedRequest, Reply, api_versions, handler, metadata};
 use headwater_client::admin::{

@@ -4,12 +4,13 @@
 
 mod common;
 
-use common::{broker, client, create, numbers, soon, text, write};
+use common::{broker, client, create, numbers, text, write};
 use headwater_consumer::{
     Assignor, BlockingConsumer, CommittedOffset, Consumer, ConsumerConfig, ConsumerError,
     ConsumerHandle, ConsumerInterceptor, GroupProtocol, OffsetReset, RebalanceListener, Record,
     StartAt, TopicPartition,
 };
+use headwater_harness::wait::soon;
 use headwater_producer::{Producer, ProducerConfig, TraceContext, TraceHeader};
 use headwater_protocol::records::Codec;
 use std::cell::Cell;

@@ -66,7 +66,7 @@ fn each_loss_is_logged() {
     drop(blocking.send(valid).unwrap());
     drop(blocking);
     // The producer's thread may be the one that logs.
-    runtime().block_on(headwater_client_tests::until(async || undelivered(&log) == [1]));
+    runtime().block_on(headwater_harness::wait::until(async || undelivered(&log) == [1]));
 
     runtime().block_on(async {
         let producer = Producer::new(config).unwrap();
@@ -74,7 +74,7 @@ fn each_loss_is_logged() {
         assert!(take(&log, "headwater_producer").is_empty());
         broker.kill();
         drop(producer.send(valid).await.unwrap());
-        headwater_client_tests::until(async || {
+        headwater_harness::wait::until(async || {
             !take(&log, "a connection to a broker failed").is_empty()
         })
         .await;

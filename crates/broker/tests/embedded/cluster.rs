@@ -4,24 +4,23 @@
 
 use headwater_broker::testing::{DiskState, TestBroker, TestCluster};
 use headwater_broker::{Broker, ServerConfig};
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AddRaftVoter, AlterPartitionReassignments, CreateTopics, DeleteTopics, DescribeCluster,
     NewTopic, PartitionDescription, PartitionKey, QuorumDescription, RemoveRaftVoter, TopicKey,
     UpdateFeatures, UpgradeType,
 };
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
+use headwater_harness::wait::wait_for;
+use headwater_metadata::version;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_types::{BrokerId, ErrorCode};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
-
-/// How often a waiting test polls its cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// A test fails after waiting this long for its cluster.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -105,16 +104,11 @@ pub(crate) async fn wait_until<T: std::fmt::Debug>(
     look: impl AsyncFn() -> T,
     is_reached: impl Fn(&T) -> bool,
 ) -> T {
-    let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
-    loop {
-        let seen = look().await;
-        if is_reached(&seen) {
-            return seen;
-        }
-        assert!(began.elapsed() < WAIT_MAX, "the test has waited in vain for {goal}: {seen:?}");
-        looks.reset();
-        looks.tick().await;
-    }
+    wait_for(goal, async || match look().await {
+        seen if is_reached(&seen) => Ok(seen),
+        seen => Err(format!("{seen:?}")),
+    })
+    .await
 }
 
 /// Waits until DescribeCluster lists exactly the `expected` brokers.
@@ -433,9 +427,28 @@ async fn a_single_node_with_a_controller_listener_serves_right_after_startup() {
         let versions = client.broker_versions().await.unwrap();
         let own =
             versions.finalized_features().0.iter().find(|one| &*one.name == "headwater.version");
-        assert_eq!(own.unwrap().max, 1, "the first release can still open the folder");
+        assert_eq!(own.unwrap().max, version::SUPPORTED.max_level);
         broker.shutdown().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_single_node_raises_its_level_by_itself_once_the_setting_allows_it() {
+    let level = async |broker: &TestBroker| {
+        let config = ClientConfig::new(parse_bootstrap(broker.bootstrap()).unwrap());
+        let versions = AdminClient::on(Client::new(config)).broker_versions().await.unwrap();
+        let features = versions.finalized_features().0;
+        features.iter().find(|one| &*one.name == version::FEATURE).unwrap().max
+    };
+    let mut broker = TestBroker::start_with([(version::RAISE_DELAY, "-1")]);
+    assert_eq!(level(&broker).await, version::FIRST);
+    broker.set(version::RAISE_DELAY, "1000");
+    broker.restart();
+    wait_for("the raise", async || match level(&broker).await {
+        level if level == version::SUPPORTED.max_level => Ok(()),
+        level => Err(format!("level {level}")),
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::print_stdout, reason = "tests")]
 
-use crate::mirror::support::{COMMITTED, Pair, Side, broker, poll, same, three_brokers};
+use crate::mirror::support::{COMMITTED, Pair, Side, broker, same, three_brokers};
 use headwater_broker::internal::testing::set_disk_size;
 use headwater_broker::testing::{ErrorCode, TestCluster};
 use headwater_client::admin::{
     CommittedOffset, ConfigOperation, DeleteRecords, DeleteTopics, PartitionKey, TopicKey,
 };
+use headwater_harness::wait::try_until;
 use headwater_producer::{Record, TransactionalProducer};
 use headwater_types::SplitMix64;
 use std::path::Path;
@@ -122,7 +123,7 @@ impl World {
                 starts.into_values().next().unwrap().unwrap();
             }
         }
-        poll(async || same(dirs.iter().find(|dir| used_bytes(dir) > DISK_BYTES / 2), None))
+        try_until(async || same(dirs.iter().find(|dir| used_bytes(dir) > DISK_BYTES / 2), None))
             .await
             .unwrap();
         side.alter_config(RUNAWAY, "retention.ms", ConfigOperation::Delete).await;
@@ -148,7 +149,7 @@ impl World {
         }
         // The next producer with this id starts only when all markers are committed.
         self.side.transactional().await;
-        poll(async || self.side.has(ORDERS, COMMITTED, &self.orders).await).await.unwrap();
+        try_until(async || self.side.has(ORDERS, COMMITTED, &self.orders).await).await.unwrap();
         for _ in 0..self.draw(3) {
             self.step().await;
         }

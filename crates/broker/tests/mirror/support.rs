@@ -9,20 +9,19 @@ use headwater_client::admin::{
     OffsetSpec, PartitionKey, TopicDescription,
 };
 use headwater_consumer::{Consumer, StartAt};
+use headwater_harness::wait::try_until;
 use headwater_operations::mirror::{self, Finding, MirrorReport, State, StopOptions, StopReport};
 use headwater_producer::{Producer, Record, TransactionalProducer};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Range;
 use std::time::Duration;
-use tokio::time::{interval, timeout};
+use tokio::time::timeout;
 
 /// The mirror name that all tests use.
 pub const MIRROR: &str = "old";
 pub const COMMITTED: &str = "read_committed";
 pub const UNCOMMITTED: &str = "read_uncommitted";
-
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The timeout for every wait in these tests. A passing test never reaches it.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -43,23 +42,6 @@ pub type CheckResult<T> = Result<T, Box<dyn std::error::Error>>;
 
 pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> CheckResult<()> {
     if found == wanted { Ok(()) } else { Err(format!("found {found:?}, wanted {wanted:?}").into()) }
-}
-
-/// Polls `look` until it succeeds. Returns the last error after a timeout.
-pub async fn poll<T>(look: impl AsyncFn() -> CheckResult<T>) -> Result<T, String> {
-    let (mut reason, mut looks) = ("no answer".to_owned(), interval(LOOK_EVERY));
-    let looking = async {
-        loop {
-            match look().await {
-                Ok(value) => return value,
-                Err(error) => reason = error.to_string(),
-            }
-            looks.reset();
-            looks.tick().await;
-        }
-    };
-    let outcome = timeout(WAIT_MAX, looking).await;
-    outcome.map_err(|_| reason)
 }
 
 fn owned(settings: Settings<'_>) -> BTreeMap<String, String> {
@@ -295,7 +277,7 @@ impl Pair {
 
     /// Polls `check` until it succeeds.
     pub async fn until<T>(&self, goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T {
-        match poll(check).await {
+        match try_until(check).await {
             Ok(value) => value,
             Err(reason) => self.fail(goal, &reason).await,
         }

@@ -1,9 +1,10 @@
 //! Tests that a running broker reloads its TLS certificates.
 
-use crate::security::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
+use crate::security::tls::{METRICS, Stream, connect, metric, round_trip};
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::{AdminClient, BrokerId};
+use headwater_harness::wait::until;
 use headwater_operations::cluster::health;
 use headwater_security::issue::Authority;
 use rustls::pki_types::CertificateDer;
@@ -54,16 +55,6 @@ impl Fixture {
         let stored = CertificateDer::from_pem_file(store).expect("a certificate");
         self.connect(broker).await.get_ref().1.peer_certificates() == Some(&[stored])
     }
-}
-
-async fn until(is_reached: impl AsyncFn() -> bool) {
-    let wait = async {
-        let mut pace = tokio::time::interval(Duration::from_millis(100));
-        while !is_reached().await {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.expect("the broker notices the file");
 }
 
 #[tokio::test]

@@ -2,8 +2,9 @@
 
 use crate::share::member::{ACCEPT, Member};
 use crate::share::support::{
-    Fixture, GROUP, OFFSETS_TOPIC, STATE_TOPIC, TIMEOUT_MS, TOPIC, metric, until,
+    Fixture, GROUP, OFFSETS_TOPIC, STATE_TOPIC, TIMEOUT_MS, TOPIC, metric,
 };
+use headwater_harness::wait::until_value;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::delete_topics::DeleteTopicsRequest;
 use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -55,7 +56,7 @@ async fn a_recreated_topic_starts_without_share_state() {
     fixture.change(5, &request).await;
     assert_eq!(a.try_acknowledge(&[(2, 2, ACCEPT)]).await, ErrorCode::UnknownTopicId);
     // Wait until the share coordinator has written a tombstone for the deleted topic's share state.
-    until(
+    until_value(
         async || fixture.read(STATE_TOPIC).await,
         |all| all.iter().any(|one| one.value.is_none()),
     )
@@ -106,7 +107,7 @@ async fn the_share_coordinator_exports_the_lag_of_a_group_without_members() {
     let labels = r#"{group="workers",topic="jobs",partition="0"}"#;
     let lag = format!("headwater_sharegroup_lag{labels}");
     fixture.cluster.broker(2).advance(Duration::from_secs(15));
-    until(async || metric(coordinator, &lag).await, |lag| *lag == Some(5)).await;
+    until_value(async || metric(coordinator, &lag).await, |lag| *lag == Some(5)).await;
     let start = format!("headwater_sharegroup_start_offset{labels}");
     assert_eq!(metric(coordinator, &start).await, Some(2));
     assert_eq!(metric(leader, &lag).await, None);
@@ -124,7 +125,7 @@ async fn the_group_coordinator_exports_the_total_lag_only_if_it_is_complete() {
     let read = async |name: &str| {
         metric(coordinator, &format!(r#"headwater_sharegroup_{name}{{group="workers"}}"#)).await
     };
-    until(async || read("lag_sum").await, |lag| *lag == Some(5)).await;
+    until_value(async || read("lag_sum").await, |lag| *lag == Some(5)).await;
     // Without a quorum, no other broker takes over.
     fixture.cluster.broker(1).kill();
     fixture.cluster.broker(2).kill();

@@ -1,8 +1,9 @@
 //! Tests that a share group delivers records to its members, and redelivers them until they are completed.
 
 use crate::share::member::{ACCEPT, REJECT, RELEASE, RENEW, VERSION};
-use crate::share::support::{Fixture, TIMEOUT_MS, TOPIC, WAIT_MAX, metric, until};
+use crate::share::support::{Fixture, TIMEOUT_MS, TOPIC, WAIT_MAX, metric};
 use headwater_client::internal::http::Call;
+use headwater_harness::wait::until_value;
 use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -72,7 +73,7 @@ async fn a_connection_that_closes_while_its_fetch_waits_releases_its_records() {
     let fetches =
         r#"kafka_network_requestmetrics_requests_total{request="ShareFetch",version="2"}"#;
     let sent = i64::from(a.epoch) + 1;
-    until(async || metric(port, fetches).await, |count| *count == Some(sent)).await;
+    until_value(async || metric(port, fetches).await, |count| *count == Some(sent)).await;
     drop((waiting, a));
     assert_eq!(fixture.join("b").await.take_through(0).await, [(0, 2)]);
 }
@@ -122,7 +123,7 @@ async fn a_read_committed_group_skips_aborted_records() {
             _ => transaction.commit().await.unwrap(),
         }
     }
-    until(async || fixture.list_offset(TOPIC, -1).await, |end| *end == 4).await;
+    until_value(async || fixture.list_offset(TOPIC, -1).await, |end| *end == 4).await;
     fixture.produce(4..5).await;
     let mut a = fixture.join("a").await;
     assert_eq!(a.take_through(4).await, [(0, 1), (4, 1)]);
@@ -141,7 +142,7 @@ async fn the_gaps_of_a_compacted_topic_leave_no_lag() {
     let url = format!("http://{}/compact", fixture.admin_port(1));
     let order = Call { body: TOPIC.into(), ..Call::post(&url) };
     assert_eq!(order.send().await.unwrap().status, 200);
-    until(async || fixture.read(TOPIC).await.len(), |count| *count == 3).await;
+    until_value(async || fixture.read(TOPIC).await.len(), |count| *count == 3).await;
     let mut a = fixture.join("a").await;
     assert_eq!(a.take_through(4).await, [(2, 1), (3, 1), (4, 1)]);
     a.accept_all().await;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use headwater_broker::testing::TestCluster;
 use headwater_client::internal::http::Call;
 use headwater_client::{Connection, ConnectionConfig, TcpTransport, parse_bootstrap};
+use headwater_harness::wait::until_value;
 use headwater_protocol::Request;
 use headwater_protocol::extension::share::ShareProgress;
 use headwater_protocol::header::encode_response;
@@ -17,7 +18,7 @@ use headwater_types::{ErrorCode, TopicId};
 use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub const GROUP: &str = "workers";
 pub const TOPIC: &str = "jobs";
@@ -27,8 +28,6 @@ pub const STATE_TOPIC: &str = "__share_group_state";
 /// The timeout for waits. It is generous, so that only a failing test reaches it.
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
 pub const TIMEOUT_MS: i32 = 120_000;
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-
 /// The broker settings. Record acquisition locks last an hour, so they expire only when a test advances the clock.
 const SETTINGS: [(&str, &str); 11] = [
     ("auto.create.topics.enable", "false"),
@@ -55,19 +54,6 @@ const PASSING: [ErrorCode; 6] = [
 ];
 
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
-
-/// Polls `look` until `is_wanted` accepts the result, and returns that result.
-pub async fn until<T: Debug>(look: impl AsyncFn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
-    let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
-    loop {
-        looks.tick().await;
-        let found = look().await;
-        if is_wanted(&found) {
-            return found;
-        }
-        assert!(began.elapsed() < WAIT_MAX, "the test has waited in vain; at last: {found:?}");
-    }
-}
 
 /// The first error in a response.
 pub fn error_in<R: Request>(response: &R::Response, version: i16) -> ErrorCode {
@@ -122,7 +108,7 @@ impl Fixture {
     }
 
     async fn connect_to_leader(&self, topic: &str) -> Connection {
-        let leader = until(async || self.cluster.leader(topic, 0), Option::is_some).await;
+        let leader = until_value(async || self.cluster.leader(topic, 0), Option::is_some).await;
         self.connect(leader.unwrap()).await
     }
 
@@ -136,7 +122,7 @@ impl Fixture {
         let call = async || {
             self.connect_to_leader(topic).await.call(request, version, WAIT_MAX).await.unwrap()
         };
-        until(call, |response| !PASSING.contains(&error_in::<R>(response, version))).await
+        until_value(call, |response| !PASSING.contains(&error_in::<R>(response, version))).await
     }
 
     /// Like `send`, for a request that must succeed.
@@ -286,7 +272,7 @@ impl Fixture {
             let topics = response.assignment.unwrap_or_default().topic_partitions;
             topics.into_iter().map(|one| (one.topic_id, one.partitions)).collect::<Vec<_>>()
         };
-        until(assigned, |topics| *topics == [(self.topic_id, vec![0])]).await;
+        until_value(assigned, |topics| *topics == [(self.topic_id, vec![0])]).await;
         Member::new(self.connect_to_leader(TOPIC).await, id, self.topic_id)
     }
 
@@ -327,7 +313,7 @@ impl Fixture {
             let mut response = self.send_ok(OFFSETS_TOPIC, 1, &request).await;
             response.groups.remove(0).topics.remove(0).partitions.remove(0)
         };
-        let found = until(describe, |it: &DescribeShareGroupOffsetsResponsePartition| {
+        let found = until_value(describe, |it: &DescribeShareGroupOffsetsResponsePartition| {
             (it.start_offset, it.lag) == (start, lag)
         })
         .await;

@@ -1,8 +1,9 @@
 //! Tests of leader changes and replica reassignments for a tiered partition.
 
+use super::support::until;
 use crate::mirror::support::{Settings, Side, UNCOMMITTED, same, write};
 use crate::tier::bucket::{Bucket, State};
-use crate::tier::support::{TOPIC, numbered, until, until_positive};
+use crate::tier::support::{TOPIC, numbered, until_positive};
 use headwater_broker::testing::TestCluster;
 use headwater_client::admin::{AlterPartitionReassignments, OffsetSpec, PartitionKey};
 use headwater_consumer::StartAt;

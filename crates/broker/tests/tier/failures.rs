@@ -1,8 +1,9 @@
 //! Tests tiered storage when the object store fails, loses objects, or belongs to another cluster.
 
+use super::support::until;
 use crate::mirror::support::{Side, UNCOMMITTED, same, write};
 use crate::tier::bucket::State;
-use crate::tier::support::{TIERED, TOPIC, metric, numbered, start, until, until_positive};
+use crate::tier::support::{TIERED, TOPIC, metric, numbered, start, until_positive};
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, CreateTopics, NewTopic, OffsetSpec,
 };

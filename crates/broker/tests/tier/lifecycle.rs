@@ -1,8 +1,9 @@
 //! Tests enabling and disabling tiered storage, and restoring topics from the object store.
 
+use super::support::until;
 use crate::mirror::support::{Pair, Side, broker, same};
 use crate::tier::bucket::Bucket;
-use crate::tier::support::{TIERED, TOPIC, metric, numbered, start, until};
+use crate::tier::support::{TIERED, TOPIC, metric, numbered, start};
 use headwater_client::admin::{DeleteTopics, OffsetSpec, TopicKey};
 use headwater_operations::tier;
 

@@ -45,7 +45,7 @@ async fn no_command_takes_the_store_from_an_idle_owner() {
         (restore(&mut copied, backup.path()), Side::new(new.bootstrap(), Vec::new()));
     let plan = tier::plan_restore(&new.admin, &[]).await.unwrap();
     for refused in [
-        plan.execute(&new.admin, true, None).await,
+        plan.execute(&new.admin, true, None).await.map(drop),
         tier::resume(&copied.admin, ResumeOptions::default()).await.map(drop),
         tier::resume(&copied.admin, TAKE_OVER).await.map(drop),
     ] {

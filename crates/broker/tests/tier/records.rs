@@ -1,7 +1,8 @@
 //! Tests that clients see the local and remote tiers as one continuous log.
 
+use super::support::until;
 use crate::mirror::support::{COMMITTED, CheckResult, UNCOMMITTED, same};
-use crate::tier::support::{TOPIC, metric, numbered, start, until};
+use crate::tier::support::{TOPIC, metric, numbered, start};
 use headwater_client::admin::{DeleteRecords, OffsetSpec, PartitionKey};
 use headwater_consumer::StartAt;
 use headwater_producer::Record;

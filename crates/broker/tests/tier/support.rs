@@ -1,6 +1,6 @@
 //! Test helpers that write to, read from and administer one tiered topic.
 
-use crate::mirror::support::{CheckResult, Settings, Side, UNCOMMITTED, poll, same};
+use crate::mirror::support::{CheckResult, Settings, Side, UNCOMMITTED, same};
 use crate::tier::bucket::Bucket;
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
@@ -8,9 +8,16 @@ use headwater_client::admin::{
 };
 use headwater_client::internal::http::Call;
 use headwater_consumer::{Consumer, StartAt};
+use headwater_harness::wait::wait_for;
 use headwater_operations::tier;
 use headwater_types::BrokerId;
 use std::ops::Range;
+
+/// [`wait_for`] with one type of error, so that a check can use `?`.
+#[track_caller]
+pub fn until<T>(goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> impl Future<Output = T> {
+    wait_for(goal, check)
+}
 
 pub const TOPIC: &str = "clicks";
 
@@ -22,11 +29,6 @@ pub const TIERED: [(&str, &str); 4] = [
     ("local.retention.bytes", "1000"),
     ("internal.segment.bytes", "400"),
 ];
-
-pub async fn until<T>(goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T {
-    let outcome = poll(check).await;
-    outcome.unwrap_or_else(|reason| panic!("the test has waited in vain for {goal}: {reason}"))
-}
 
 /// Starts one broker and creates an empty tiered topic, with the extra configs in `more`.
 pub async fn start(more: Settings<'_>) -> (Bucket, TestBroker, Side) {

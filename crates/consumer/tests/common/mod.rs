@@ -10,6 +10,7 @@ use headwater_client::{
     Address, AdminClient, CallError, Client, ClientConfig, ConnectFuture, Destination, Streams,
     TcpTransport, Transport, parse_bootstrap,
 };
+use headwater_harness::wait::soon;
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
@@ -35,11 +36,6 @@ impl Transport for DisconnectingTransport {
 
 /// A timeout far longer than any operation here needs. A test that reaches it has failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Awaits the future, and panics if it takes longer than `PATIENCE`.
-pub async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(PATIENCE, future).await.expect("it does not end")
-}
 
 pub async fn broker() -> Broker {
     Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap()

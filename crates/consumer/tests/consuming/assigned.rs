@@ -1,11 +1,12 @@
 //! Tests a consumer with manually assigned partitions against an embedded broker.
 
-use crate::common::{broker, client, create, numbers, read, soon, text, write};
+use crate::common::{broker, client, create, numbers, read, text, write};
 use futures_util::TryStreamExt;
 use headwater_broker::testing::TestBroker;
 use headwater_consumer::{
     ConfigError, Consumer, ConsumerConfig, ConsumerError, OffsetReset, StartAt, TopicPartition,
 };
+use headwater_harness::wait::soon;
 use headwater_protocol::records::Codec;
 use std::future::{Future, poll_fn};
 use std::pin::pin;

@@ -13,8 +13,9 @@ mod log_aggregation;
 #[path = "../../examples/replay.rs"]
 mod replay;
 
-use crate::common::{broker, client, create, numbers, soon, write};
+use crate::common::{broker, client, create, numbers, write};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, TopicPartition};
+use headwater_harness::wait::soon;
 use headwater_protocol::records::Codec;
 use std::time::Duration;
 

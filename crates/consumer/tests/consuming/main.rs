@@ -8,6 +8,7 @@ mod checkpoints;
 #[path = "../common/mod.rs"]
 mod common;
 mod examples;
+mod groups;
 mod membership;
 mod recreated;
 mod typed;

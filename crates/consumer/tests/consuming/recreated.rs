@@ -1,11 +1,12 @@
 //! Tests a consumer whose topic is deleted and recreated by another client.
 
-use crate::common::{broker, client, create, numbers, read, soon, write};
+use crate::common::{broker, client, create, numbers, read, write};
 use headwater_client::admin::{DeleteTopics, ListGroupOffsets, TopicKey};
 use headwater_client::{AdminClient, Client};
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerError, OffsetReset, StartAt, TopicPartition,
 };
+use headwater_harness::wait::soon;
 use headwater_protocol::records::Codec;
 
 async fn recreate(client: &Client, values: &[String]) {

@@ -1,8 +1,9 @@
 //! Tests sending typed records from a `TypedProducer` to a `TypedConsumer`.
 
-use crate::common::{broker, client, create, soon};
+use crate::common::{broker, client, create};
 use headwater_client_tests::Kafka;
 use headwater_consumer::{Consumer, ConsumerConfig, Part, StartAt, TypedConsumer, TypedError};
+use headwater_harness::wait::soon;
 use headwater_producer::{Producer, ProducerConfig, Record, TypedProducer};
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Tests of share group membership: joins, assignments, sessions and failures.
 
 use super::{Beat, Coordinator, alive, assigned, code, create, initialize, joining};
-use headwater_group::{Event, Failures, Notification, Removal};
+use headwater_group::{Event, Failures, GroupSettings, Notification, Removal};
 use headwater_types::ErrorCode;
 
 #[test]
@@ -24,6 +24,16 @@ fn partitions_are_assigned_after_they_are_initialized() {
     let group = it.describe();
     assert_eq!((&*group.group_state, &*group.assignor_name), ("Stable", "simple"));
     assert_eq!(group.members[0].assignment.topic_partitions[0].topic_name, "t");
+}
+
+#[test]
+fn a_group_overrides_the_brokers_heartbeat_interval() {
+    let mut it = Coordinator::new();
+    let own = GroupSettings { share_heartbeat_interval_ms: Some(7_000), ..Default::default() };
+    it.cluster.group_settings.insert("g".to_owned(), own);
+    it.beat(joining("a", &["t"]));
+    it.end_change(&[]);
+    assert_eq!(it.beat(alive("a", 2)).heartbeat_interval_ms, 7_000);
 }
 
 #[test]

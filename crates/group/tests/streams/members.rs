@@ -2,7 +2,7 @@
 
 use crate::harness::Coordinator;
 use crate::streams::{Beat, alive, coordinator, having, joining};
-use headwater_group::{Api, Response};
+use headwater_group::{Api, GroupSettings, Response};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -95,6 +95,16 @@ fn a_new_group_waits_for_more_members() {
     group.advance_time(3_000);
     assert_eq!(group.streams_beat(alive("a", first.member_epoch)).1, Some(vec![0]));
     assert_eq!(group.streams_beat(alive("b", epoch)).1, Some(vec![1]));
+}
+
+#[test]
+fn a_group_overrides_the_brokers_initial_rebalance_delay() {
+    let mut group = coordinator(&[("in", 2), ("store", 2)]);
+    let own =
+        GroupSettings { streams_initial_rebalance_delay_ms: Some(2_000), ..Default::default() };
+    group.cluster.group_settings.insert(joining("a").group_id.to_string(), own);
+    let first = group.streams_heartbeat(joining("a")).response;
+    assert_eq!((first.status.unwrap()[0].status_code, first.heartbeat_interval_ms), (5, 2_000));
 }
 
 #[test]

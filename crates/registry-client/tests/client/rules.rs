@@ -2,13 +2,13 @@
 
 use crate::{Gate, PATIENCE, impatient, record};
 use headwater_client::typed::Serialize as _;
+use headwater_harness::wait::until;
 use headwater_registry::testing::start;
 use headwater_registry_client::{
     Avro, Config, Definition, Deleted, Part, RecordReader, RecordWriter, Reference, RegistryClient,
     RegistryError, SchemaType, WriterSchema,
 };
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
 
 const PLAIN: &str = r#"{"name":"ssn","type":"string"}"#;
 const TAGGED: &str = r#"{"name":"ssn","type":"string","confluent:tags":["PII"]}"#;
@@ -151,15 +151,6 @@ fn checking_after(seconds: &str, url: &str) -> RegistryClient {
     let ttl = ("latest.cache.ttl.sec", seconds);
     let settings = [("schema.registry.url", url), ("max.retries", "0"), PATIENCE, ttl];
     RegistryClient::from_properties(settings).unwrap()
-}
-
-/// Waits for a check in the background.
-async fn until(mut is_done: impl AsyncFnMut() -> bool) {
-    let (start, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));
-    while !is_done().await {
-        assert!(start.elapsed() < Duration::from_secs(180), "the writer ignores the change");
-        ticks.tick().await;
-    }
 }
 
 /// The gate runs on the test's only thread, so a writer that blocks would get no answer.

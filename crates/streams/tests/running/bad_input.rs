@@ -1,7 +1,9 @@
 //! Topics, topologies and records that do not fit.
 
-use crate::shop::{CITIES, Instance, Shop, soon, topology, until};
+use crate::running::shop::{CITIES, Instance, Shop, topology};
 use headwater_client::admin::{DeleteRecords, OffsetSpec, PartitionKey};
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Header, Record};
 use headwater_streams::{OnError, Streams, TaskPhase, Topology};
 

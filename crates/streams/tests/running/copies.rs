@@ -1,10 +1,12 @@
 //! Copies share the work, take over from each other, and answer reads.
 
-use crate::shop::{CITIES, Instance, Shop, soon, topology, until};
+use crate::running::shop::{CITIES, Instance, Shop, topology};
 use futures_util::FutureExt;
 use headwater_client::Security;
 use headwater_client::admin::{CreatePartitions, MorePartitions, OffsetSpec};
 use headwater_client::internal::http::{Authorization, Call};
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_security::issue::Authority;
 use headwater_streams::TaskPhase::{Running, Standby};
 use headwater_streams::{BoxError, ReadError, StreamThreads, Streams, StreamsConfig, Topology};

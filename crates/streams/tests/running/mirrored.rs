@@ -3,10 +3,11 @@
 #[path = "../../../service-common/operations/tests/shared/mirror.rs"]
 mod mirror;
 
-use crate::shop::{Customer, PARTITIONS, QUICK, Shop, until};
+use crate::running::shop::{Customer, PARTITIONS, QUICK, Shop};
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
 use headwater_client::admin::{AlterGroupOffsets, ListGroupOffsets, OffsetSpec};
+use headwater_harness::wait::until;
 use mirror::{create_mirror, cut_over, force_stop};
 
 #[tokio::test]

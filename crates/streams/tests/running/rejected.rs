@@ -1,7 +1,9 @@
 //! Records that a sink, a repartition topic or a changelog rejects.
 
-use crate::shop::{CITIES, Instance, PARTITIONS, Shop, soon, topology, until};
+use crate::running::shop::{CITIES, Instance, PARTITIONS, Shop, topology};
 use headwater_client::admin::{CreateTopics, NewTopic};
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_streams::{JoinWindow, MINUTE, OnError, Topology};
 
 const TWO_HOURS_MS: i64 = 7_200_000;

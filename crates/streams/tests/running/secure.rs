@@ -1,6 +1,6 @@
 //! Applications over SASL_SSL.
 
-use crate::shop::{Customer, Instance, QUICK, topology};
+use crate::running::shop::{Customer, Instance, QUICK, topology};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_streams::{StreamThreads, Streams, StreamsConfig};
 

@@ -5,6 +5,8 @@ use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, P
 use headwater_client::{AdminClient, Client, ErrorCode, environment};
 use headwater_consumer::internal::core::FetchOffsets;
 use headwater_consumer::{Consumer, Isolation, Settings, StartAt};
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_streams::{
     HOUR, Json, MINUTE, Streams, StreamsConfig, StreamsError, StreamsHandle, StreamsState,
@@ -52,20 +54,6 @@ pub fn show_logs() {
     if std::env::var_os("STREAMS_LOG").is_some() {
         drop(tracing_subscriber::fmt().with_test_writer().try_init());
     }
-}
-
-pub async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(240), future).await.expect("it does not end")
-}
-
-pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
-    soon(async {
-        let mut pace = tokio::time::interval(Duration::from_millis(20));
-        while !is_so().await {
-            pace.tick().await;
-        }
-    })
-    .await;
 }
 
 /// Writes orders and reads counts.

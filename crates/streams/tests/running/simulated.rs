@@ -2,7 +2,7 @@
 //!
 //! `STREAMS_SEEDS=200` runs so many seeds, and `STREAMS_SEEDS=100..200` runs these. `STREAMS_FAULTS=all` takes the simulator's faults instead.
 
-use crate::shop::{Customer, QUICK, show_logs, topology};
+use crate::running::shop::{Customer, QUICK, show_logs, topology};
 use headwater_simulation::faults::{Fault, FaultKind};
 use headwater_simulation::{Cluster, Scenario};
 use headwater_streams::{BoxError, Streams, StreamsConfig, StreamsError, Topology};

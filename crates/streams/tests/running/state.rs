@@ -3,7 +3,8 @@
 #[path = "../../src/net/state/blocks.rs"]
 mod blocks;
 
-use crate::shop::{Instance, Shop, topology, until};
+use crate::running::shop::{Instance, Shop, topology};
+use headwater_harness::wait::until;
 use headwater_streams::{Streams, StreamsError, TaskPhase, Topology};
 use std::fs;
 use std::os::unix::fs::FileExt;

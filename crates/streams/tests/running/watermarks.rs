@@ -1,6 +1,7 @@
 //! Event time behind a repartition, on a simulated broker.
 
-use crate::shop::{Customer, Instance, QUICK, show_logs, until};
+use crate::running::shop::{Customer, Instance, QUICK, show_logs};
+use headwater_harness::wait::until;
 use headwater_producer::{
     Header, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };

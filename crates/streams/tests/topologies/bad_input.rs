@@ -1,6 +1,6 @@
 //! Bad records, failing closures and invalid topologies.
 
-use crate::random::Case;
+use super::random::Case;
 use headwater_streams::*;
 use proptest::prelude::*;
 
@@ -139,6 +139,6 @@ proptest! {
         seed in 0..200u64,
         garbage in prop::collection::vec((any::<u8>(), bytes(), bytes(), any::<i64>()), 1..5),
     ) {
-        crate::garbage::feed(seed, &garbage);
+        super::garbage::feed(seed, &garbage);
     }
 }

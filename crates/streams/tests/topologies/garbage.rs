@@ -1,6 +1,6 @@
 //! Feeds arbitrary bytes to the topics and changelogs of a topology. The fuzz target shares it.
 
-use crate::random::Case;
+use super::random::Case;
 use headwater_streams::{DriverError, Failure, Header, Record, TestDriver};
 
 /// A number for the topic, the key, the value, and the timestamp.

@@ -1,6 +1,6 @@
 //! Compares all that random topologies write: with Kafka Streams, and with a run that restarts.
 
-use crate::random::{Case, OPERATORS, Operator, text};
+use super::random::{Case, OPERATORS, Operator, text};
 use headwater_streams::TestDriver;
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,10 +1,10 @@
 //! A cluster to prove a client against, whoever made it.
 
 use crate::kafka::Kafka;
-use crate::patience::until;
 use headwater_broker::testing::{TestBroker, TestCluster};
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
+use headwater_harness::wait::until;
 use std::time::Duration;
 
 /// A cluster of our broker, or of Apache Kafka.

@@ -1,12 +1,14 @@
 //! Records that flow from a producer to members of groups while somebody does his worst to the
 //! cluster.
 
-use crate::{Cluster, PATIENCE, soon};
+use crate::Cluster;
 use headwater_client::Disposition;
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerHandle, GroupProtocol, OffsetReset, RebalanceListener,
     TopicPartition,
 };
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
 use headwater_producer::{Delivery, Producer, ProducerConfig, Record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -1,9 +1,10 @@
 //! Apache Kafka, started by the `apache-kafka` tool.
 
 use headwater_client::{Address, Connection, ConnectionConfig, TcpTransport};
+use headwater_harness::ports::first_free;
+use headwater_harness::wait::until;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -32,10 +33,8 @@ const PORTS: std::ops::Range<u16> = 25_000..26_000;
 
 /// A first port from which on there is room for all nodes.
 fn free_ports(nodes: usize) -> Vec<u16> {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let firsts = PORTS.step_by(10 * nodes + 10).map(|first| ports(first, nodes));
-    let mut free = firsts.filter(|ports| ports.iter().all(|&port| (port..port + 10).all(is_free)));
-    free.next().expect("free ports")
+    let offsets: Vec<_> = (0..).take(10 * nodes).collect();
+    ports(first_free(PORTS.step_by(10 * nodes + 10), &offsets).expect("free ports"), nodes)
 }
 
 impl Kafka {
@@ -126,10 +125,18 @@ impl Kafka {
             .unwrap();
         self.again.insert(node, child);
         let address = Address { host: "127.0.0.1".to_owned(), port: self.ports[node] };
-        crate::until(async || {
+        until(async || {
             // A connection is open once the node has answered ApiVersions.
             let config = ConnectionConfig::default();
-            Connection::open(&TcpTransport, &address, None, config, crate::PATIENCE).await.is_ok()
+            Connection::open(
+                &TcpTransport,
+                &address,
+                None,
+                config,
+                headwater_harness::wait::PATIENCE,
+            )
+            .await
+            .is_ok()
         })
         .await;
     }

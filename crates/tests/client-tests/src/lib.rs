@@ -17,13 +17,13 @@
 mod cluster;
 mod flow;
 mod gate;
+mod give_up;
 mod kafka;
 mod network;
-mod patience;
 
 pub use cluster::{Cluster, await_topic};
 pub use flow::flow;
 pub use gate::Gate;
+pub use give_up::give_up_after;
 pub use kafka::Kafka;
 pub use network::{Cut, Cutting, Trickling};
-pub use patience::{PATIENCE, give_up_after, soon, until};

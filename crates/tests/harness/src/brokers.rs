@@ -7,7 +7,7 @@ use crate::{commands, verify};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -445,9 +445,7 @@ pub fn memory_mb(pid: u32, field: &str) -> Option<u64> {
 /// A hundred ports in a row are taken.
 pub fn free_port(first: u16) -> Result<u16> {
     // Ten apart: Apache Kafka's controller takes the port after the client's.
-    (0..10)
-        .map(|step| first.saturating_add(step * 10))
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+    crate::ports::first_free((0..10).map(|step| first.saturating_add(step * 10)), &[0])
         .with_context(|| format!("no free port from {first} on"))
 }
 

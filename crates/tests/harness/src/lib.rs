@@ -1,4 +1,5 @@
-//! The code that `xtask`, the chaos runs and the broker's benchmarks share: it parses their options, and starts cargo and brokers.
+//! The code that the tests, `xtask`, the chaos runs and the benchmarks share. It starts programs, waits for conditions and
+//! finds ports.
 //!
 //! It uses none of our libraries, so `cargo xtask` compiles quickly, and also while they are broken.
 
@@ -9,6 +10,7 @@ pub mod brokers;
 pub mod commands;
 pub mod ports;
 pub mod verify;
+pub mod wait;
 
 use arguments::Arguments;
 use std::process::ExitCode;

@@ -9,6 +9,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use headwater_broker::testing::{TestBroker, TestCluster, TestSecurity};
 use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
+use headwater_harness::wait::until;
 use headwater_http::testing::{basic, check_routes, route_users};
 use headwater_http::{
     Authorizer, Forwarder, HttpSettings, Need, ON_BEHALF_OF, Operation, Principal, Route, Server,
@@ -135,7 +136,7 @@ async fn a_changed_acl_applies_to_the_next_request() {
             admin.delete_acls(vec![AclFilter::default()]).await;
         }
         let listed = async || admin.describe_acls(AclFilter::default()).await.unwrap().len();
-        eventually(async || listed().await == usize::from(exists)).await;
+        until(async || listed().await == usize::from(exists)).await;
     };
     assert_eq!(status("/topics/orders").await, 403);
     set_acl(true).await;
@@ -159,16 +160,16 @@ async fn a_deleted_acl_and_a_deleted_user_take_effect() {
     admin.create_acls(vec![reads_orders("User:alice")]).await;
     let alice = basic("alice", " sé:cret");
     let status = async || get(&url, "/topics/orders", &alice).await.0;
-    eventually(async || status().await == 200).await;
+    until(async || status().await == 200).await;
     for wrong in
         [basic("alice", "sé:cret"), basic("alice", ""), basic("a\0b", "c"), "Bearer x".into()]
     {
         assert_eq!(get(&url, "/", &wrong).await.0, 401, "{wrong}");
     }
     admin.delete_acls(vec![AclFilter::default()]).await;
-    eventually(async || status().await == 403).await;
+    until(async || status().await == 403).await;
     admin.delete_scram_password("alice", ScramHash::Sha256).await.unwrap();
-    eventually(async || status().await == 401).await;
+    until(async || status().await == 401).await;
 }
 
 #[tokio::test]
@@ -188,10 +189,10 @@ async fn a_service_closes_when_its_cluster_gets_acls_that_it_may_not_read() {
     let mut site = Site::start(&[]);
     let authorizer = Authorizer::new("test", site.admin("nobody"), &HttpSettings::loopback());
     let alice = Principal::user("alice");
-    eventually(async || authorizer.permissions(&alice).await.is_ok()).await;
+    until(async || authorizer.permissions(&alice).await.is_ok()).await;
     site.broker.set(ACLS.0, ACLS.1);
     site.broker.restart();
-    eventually(async || authorizer.permissions(&alice).await.is_err()).await;
+    until(async || authorizer.permissions(&alice).await.is_err()).await;
 }
 
 #[tokio::test]
@@ -209,7 +210,7 @@ async fn the_acls_are_read_while_one_of_three_brokers_hangs() {
     cluster.broker(asked).pause();
     let authorizer = Authorizer::new("test", admin, &HttpSettings::loopback());
     let orders = headwater_http::Resource::Topic("orders");
-    eventually(async || {
+    until(async || {
         let permissions = authorizer.permissions(&Principal::user("alice")).await;
         permissions.is_ok_and(|it| it.is_enforced() && it.allows(Operation::Read, orders))
     })

@@ -3,6 +3,7 @@
 use crate::support::*;
 use axum::body::Body;
 use axum::http::Request;
+use headwater_harness::wait::until;
 use http_body_util::BodyExt;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -31,9 +32,9 @@ async fn the_limits_and_the_check_of_the_host_apply() {
         ("http://rebound.invalid/length", "", 403),
     ] {
         // The place of the last request returns a moment after its answer.
-        eventually(async || post(client.clone(), url, body).await == status).await;
+        until(async || post(client.clone(), url, body).await == status).await;
     }
-    let waits = eventually(async || post(client.clone(), "http://localhost/wait", "").await == 200);
+    let waits = until(async || post(client.clone(), "http://localhost/wait", "").await == 200);
     let meanwhile = async {
         server.gate.entered.notified().await;
         assert_eq!(post(client.clone(), "http://localhost/length", "").await, 503);

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use base64::Engine;
+use headwater_harness::wait::until;
 
 const USERS: &str = "\u{feff}# users\r\nalice: sé:cret,admin\r\nbob = builder , guest\r\n";
 
@@ -53,7 +54,7 @@ async fn a_changed_users_file_takes_effect() {
     let server = start(&format!("authentication.users.file={}", file(&folder, "u", USERS))).await;
     assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 200);
     file(&folder, "u", "carol: new");
-    eventually(async || server.ask("GET /", &[&basic("carol:new")]).await.status == 200).await;
+    until(async || server.ask("GET /", &[&basic("carol:new")]).await.status == 200).await;
     assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 401);
 }
 

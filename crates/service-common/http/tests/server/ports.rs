@@ -4,6 +4,7 @@ use crate::support::*;
 use axum::Router;
 use axum::routing::get;
 use headwater_client::internal::http::Call;
+use headwater_harness::wait::until;
 use headwater_http::{HttpSettings, Ports, Server, Service};
 use tokio::sync::oneshot;
 
@@ -38,5 +39,5 @@ async fn a_port_gives_the_reason_until_its_service_serves_and_again_afterwards()
         served.await.unwrap();
     }
     ports.release();
-    eventually(async || Call::get(&endpoint.to_string()).send().await.is_err()).await;
+    until(async || Call::get(&endpoint.to_string()).send().await.is_err()).await;
 }

@@ -1,6 +1,7 @@
 //! Probes, metrics, streamed answers, failing handlers and the stop.
 
 use crate::support::*;
+use headwater_harness::wait::until;
 use headwater_http::Server;
 
 #[tokio::test]
@@ -76,7 +77,7 @@ async fn a_stop_has_a_bound_and_leaves_no_handler_behind() {
     server.gate.entered.notified().await;
     server.stop.send(()).unwrap();
     tokio::time::timeout(PATIENCE, server.ended).await.unwrap().unwrap();
-    eventually(async || std::sync::Arc::strong_count(&server.gate) == 1).await;
+    until(async || std::sync::Arc::strong_count(&server.gate) == 1).await;
 }
 
 #[tokio::test]

@@ -32,17 +32,6 @@ pub fn file(folder: &tempfile::TempDir, name: &str, text: &str) -> String {
     path.display().to_string()
 }
 
-/// Asks again until the answer is yes.
-pub async fn eventually(mut is_so: impl AsyncFnMut() -> bool) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(50));
-    let asked = async {
-        while !is_so().await {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, asked).await.unwrap();
-}
-
 /// Stops the clock of the test and of its servers, so that a stall of the machine ends no time limit.
 pub struct StoppedClock {
     _release: std::sync::mpsc::Sender<()>,

@@ -5,6 +5,7 @@ use crate::support::*;
 use bytes::Bytes;
 use headwater_client::Security;
 use headwater_client::internal::http::Call;
+use headwater_harness::wait::until;
 use headwater_security::issue::Authority;
 use tempfile::TempDir;
 
@@ -75,5 +76,5 @@ async fn a_new_certificate_takes_effect_without_a_restart() {
     assert_eq!(who(&server, &old, None).await.unwrap(), "User:ANONYMOUS");
     assert_eq!(who(&server, &new, None).await, None);
     stores(&folder, &new);
-    eventually(async || who(&server, &new, None).await.is_some()).await;
+    until(async || who(&server, &new, None).await.is_some()).await;
 }

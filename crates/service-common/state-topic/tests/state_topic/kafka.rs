@@ -1,7 +1,8 @@
 //! The same promises on Apache Kafka.
 
 use super::*;
-use headwater_client_tests::{Kafka, until};
+use headwater_client_tests::Kafka;
+use headwater_harness::wait::until;
 
 #[tokio::test]
 #[ignore = "needs Apache Kafka"]

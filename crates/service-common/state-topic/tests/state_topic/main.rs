@@ -9,7 +9,7 @@ mod writing;
 
 use headwater_client::AdminClient;
 use headwater_client::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
-use headwater_client_tests::soon;
+use headwater_harness::wait::soon;
 use headwater_producer::{ProducerConfig, TransactionalProducer};
 use headwater_state_topic::{
     Bytes, Connect, Entry, Error, Fencing, State, StateTopic, TopicSpec, Writer,

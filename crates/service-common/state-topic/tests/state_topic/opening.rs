@@ -4,7 +4,7 @@ use super::*;
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::EndOffset;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
-use headwater_client_tests::until;
+use headwater_harness::wait::until;
 
 #[tokio::test]
 async fn instances_that_start_together_create_one_topic_and_load_all_its_partitions() {

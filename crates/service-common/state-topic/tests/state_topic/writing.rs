@@ -2,7 +2,8 @@
 
 use super::*;
 use headwater_broker::testing::{Api, ErrorCode, TestBroker, TestCluster};
-use headwater_client_tests::{give_up_after, until};
+use headwater_client_tests::give_up_after;
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, Record};
 use headwater_state_topic::WriteError;
 

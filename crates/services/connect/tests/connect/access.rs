@@ -2,7 +2,7 @@
 #![cfg(test)]
 
 use crate::catalog::{Head, SHOP};
-use crate::support::{PATIENCE, call_with, properties, until, worker_settings};
+use crate::support::{PATIENCE, call_with, properties, worker_settings};
 use crate::verify::database::{Database, write};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::AdminClient;
@@ -14,6 +14,7 @@ use headwater_connect::{
     SinkTask, Worker, WorkerConfig, Written, async_trait, json,
 };
 use headwater_consumer::{Consumer, StartAt, TopicPartition};
+use headwater_harness::wait::until_equal;
 use headwater_http::testing::{basic, check_routes, route_users};
 use headwater_producer::Producer;
 use headwater_registry_client::{Definition, Deleted, RegistryClient, SchemaType};
@@ -148,7 +149,7 @@ impl Site {
     /// Creates a topic without a table, and gives its id.
     async fn create(&self, name: &str) -> String {
         crate::iceberg::create(&self.admin, name, "disabled").await;
-        until(async || self.id(name).await.is_some(), true).await;
+        until_equal(true, async || self.id(name).await.is_some()).await;
         self.id(name).await.unwrap()
     }
 
@@ -185,7 +186,7 @@ impl Site {
             let task = status["tasks"][0].to_string();
             if task.contains("FAILED") && task.contains(&expected) { String::new() } else { task }
         };
-        until(failure, "").await;
+        until_equal("", failure).await;
     }
 }
 
@@ -270,7 +271,7 @@ async fn a_caller_sees_only_what_the_acls_allow() {
     }
 
     let topics = async |user| site.ok(user, "GET /connectors/adb/topics", "").await;
-    until(async || topics(ADMIN).await, json!({"adb": {"topics": ["adb.a"]}})).await;
+    until_equal(json!({"adb": {"topics": ["adb.a"]}}), async || topics(ADMIN).await).await;
     assert_eq!(topics("alice").await, json!({"adb": {"topics": []}}));
     let verified = site.ok("alice", "POST /connectors/adb/verify", "").await.to_string();
     assert!(
@@ -292,7 +293,7 @@ async fn a_removed_acl_fails_the_tasks_and_loses_nothing() {
     site.put("alice", "a-in", &format!("{GENERATOR} topic=shop")).await;
     site.put("alice", "a-out", "connector.class=Collector topics.regex=.*").await;
     let count = || site.collector.keys("shop").len();
-    until(async || count() > 0, true).await;
+    until_equal(true, async || count() > 0).await;
 
     let filter = AclFilter::applying_to(ResourceType::Topic, "shop");
     assert!(site.admin.delete_acls(vec![filter]).await.iter().all(Result::is_ok));
@@ -303,7 +304,7 @@ async fn a_removed_acl_fails_the_tasks_and_loses_nothing() {
     site.allow("alice", &all, topic("shop")).await;
     site.restart("a-in").await;
     site.restart("a-out").await;
-    until(async || count() > before + 30, true).await;
+    until_equal(true, async || count() > before + 30).await;
     let numbers = site.collector.keys("shop").into_iter().map(|it| it.parse().unwrap());
     let numbers: BTreeSet<usize> = numbers.collect();
     assert_eq!(numbers, (0..numbers.len()).collect());
@@ -326,7 +327,8 @@ async fn a_task_needs_only_the_topics_that_it_still_writes() {
     site.put("alice", "a-old", &format!("{} iterations=1", routed("old"))).await;
     site.put("alice", "a-new", &routed("new")).await;
     site.put(ADMIN, "out", "connector.class=Collector topics.regex=old|new").await;
-    until(async || ["old", "new"].map(|it| site.collector.keys(it).is_empty()), [false; 2]).await;
+    until_equal([false; 2], async || ["old", "new"].map(|it| site.collector.keys(it).is_empty()))
+        .await;
 
     for name in ["old", "new"] {
         let filter = AclFilter::applying_to(ResourceType::Topic, name);
@@ -360,7 +362,7 @@ async fn a_converter_uses_only_the_subjects_of_its_author() {
 
     client.register("shop-value", &schema).await.unwrap();
     site.restart("a-out").await;
-    until(async || site.collector.keys("shop"), ["k"]).await;
+    until_equal(["k"], async || site.collector.keys("shop")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -410,7 +412,7 @@ async fn the_readers_of_a_new_topic_do_not_get_the_rows_of_a_deleted_one() {
         format!("{login}If-None-Match: {}\r\n", Head::of(&site.worker, "shop", &login).await.etag);
     assert_eq!(Head::of(&site.worker, "shop", &known).await.status, 304);
     assert!(delete(&site.admin, "shop").await);
-    until(async || site.id("shop").await, None).await;
+    until_equal(None, async || site.id("shop").await).await;
     site.ok("bob", LOAD, "").await;
 
     // First no sink has noticed the new topic, and then one has.
@@ -447,7 +449,7 @@ async fn dead_letters_need_read_on_their_topic() {
 
     let denial = Acl::deny("User:alice", Operation::Read, topic("shop_pay")).unwrap();
     assert!(site.admin.create_acls(vec![denial]).await.iter().all(Result::is_ok));
-    until(&fetch, false).await;
+    until_equal(false, &fetch).await;
     site.until_denied("a", "READ on the topic shop_pay. ").await;
     site.worker.shutdown().await;
 }
@@ -476,14 +478,14 @@ async fn the_readers_of_a_new_topic_do_not_get_the_dead_letters_of_a_deleted_one
     assert!(!fetch().await);
     site.until_denied("a", "READ on the topic @deleted:shop. ").await;
     assert!(delete(&site.admin, LETTERS).await);
-    until(async || site.id(LETTERS).await, None).await;
+    until_equal(None, async || site.id(LETTERS).await).await;
     site.create_with_record(LETTERS).await;
     assert!(fetch().await);
 
     recreate().await;
     assert!(!fetch().await);
     site.allow("alice", &[Operation::Read], topic("@deleted:shop")).await;
-    until(&fetch, true).await;
+    until_equal(true, &fetch).await;
     site.worker.shutdown().await;
 }
 
@@ -492,7 +494,7 @@ async fn a_replay_needs_the_connector_and_its_topic() {
     const REPLAY: &str = "POST /connectors/iceberg-orders/replay";
     let site = Site::start(crate::catalog::IN_S3).await;
     crate::iceberg::create(&site.admin, "orders", "value_json").await;
-    until(async || site.call(ADMIN, REPLAY, "").await.0, 200).await;
+    until_equal(200, async || site.call(ADMIN, REPLAY, "").await.0).await;
     site.allow("alice", &[Operation::Read], topic("orders")).await;
     let connector = Resource::literal(ResourceType::Group, "connect-iceberg-orders");
     site.allow("bob", &[Operation::AlterConfigs], connector).await;

@@ -6,6 +6,7 @@ use crate::support::*;
 use headwater_broker::testing::TestBroker;
 use headwater_connect::{Error, Json, RunningWorker, Worker, WorkerConfig, async_trait, json};
 use headwater_connector::internal::{TableVersion, Warehouse};
+use headwater_harness::wait::until_equal;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -241,9 +242,10 @@ async fn until_refused(broker: &TestBroker, worker: &RunningWorker, table: &Tabl
             .to_string()
             .contains(text)
     };
-    until(async || has("config", "JsonConverter").await, true).await;
+    until_equal(true, async || has("config", "JsonConverter").await).await;
     assert!(!has("config", "s3://").await);
-    until(async || has("status", "headwater connector delete iceberg-orders").await, true).await;
+    until_equal(true, async || has("status", "headwater connector delete iceberg-orders").await)
+        .await;
     assert!(table.0.lock().0.is_empty());
     let load = "GET /iceberg/v1/namespaces/headwater/tables/orders";
     assert_eq!(call(worker, load, Json::Null).await.0, 500);
@@ -286,7 +288,7 @@ async fn a_table_moves_to_another_catalog_only_when_its_connector_is_deleted() {
     let (worker, table) = start(&broker, &format!("{IN_S3} iceberg.tables.write-props.a=b")).await;
     until_refused(&broker, &worker, &table).await;
     ask(&worker, "DELETE /connectors/iceberg-orders").await;
-    until(async || table.0.lock().0.is_empty(), false).await;
+    until_equal(false, async || table.0.lock().0.is_empty()).await;
     let config = table.0.lock().0.clone();
     assert_eq!(config["iceberg.catalog.type"], "headwater");
     assert_eq!(config["iceberg.catalog.warehouse"], "s3://lake/tables");

@@ -1,10 +1,11 @@
 //! Workers share tasks, take over from each other, and follow a connector's life.
 
-use crate::support::{Probe, ask, broker, call, properties, put, until, until_states, worker};
+use crate::support::{Probe, ask, broker, call, properties, put, until_states, worker};
 use headwater_connect::{Json, json};
 use headwater_consumer::internal::membership::{
     Assignor, Bytes, Candidate, GroupOptions, Membership,
 };
+use headwater_harness::wait::until_equal;
 use headwater_registry_client::{Deleted, RegistryClient};
 use headwater_state_topic::Connect;
 
@@ -26,7 +27,7 @@ async fn only_the_tasks_that_move_stop_and_a_clean_stop_hands_over_at_once() {
         let tasks = ask(&b, "GET /connectors/p/status").await["tasks"].take();
         (0..4).filter(|task| tasks[task]["details"]["records"] == 0).count()
     };
-    until(detailed, 4).await;
+    until_equal(4, detailed).await;
 
     assert!(a.is_leader() && !b.is_leader());
     a.shutdown().await;
@@ -79,14 +80,14 @@ async fn a_connector_is_changed_paused_restarted_stopped_and_deleted_on_two_work
     probe.seen.lock().failing = Some(1);
     put(&b, "p", "connector.class=Probe tasks.max=2 mark=new").await;
     until_states(&b, "p", "RUNNING RUNNING FAILED").await;
-    until(async || probe.starts(), 6).await;
+    until_equal(6, async || probe.starts()).await;
     probe.seen.lock().failing = None;
     ask(&b, "POST /connectors/p/restart?includeTasks=true&onlyFailed=true").await;
     probe.until_on("ab").await;
     assert_eq!(probe.starts(), 7);
     for task in 0..2 {
         ask(&b, &format!("POST /connectors/p/tasks/{task}/restart")).await;
-        until(async || probe.starts(), 8 + task).await;
+        until_equal(8 + task, async || probe.starts()).await;
     }
 
     ask(&b, "PUT /connectors/p/pause").await;
@@ -138,10 +139,9 @@ async fn a_standalone_worker_runs_the_connectors_that_it_is_given() {
     let alone = start("name=p connector.class=Probe tasks.max=4").await.unwrap();
     until_states(&alone, "p", ALL_RUNNING).await;
     put(&alone, "p", "connector.class=Probe mark=new").await;
-    until(
-        async || probe.seen.lock().running.iter().map(|it| it.2.clone()).collect::<Vec<_>>(),
-        ["new"],
-    )
+    until_equal(["new"], async || {
+        probe.seen.lock().running.iter().map(|it| it.2.clone()).collect::<Vec<_>>()
+    })
     .await;
     assert!(!probe.seen.lock().has_overlapped);
     alone.shutdown().await;
@@ -157,7 +157,7 @@ async fn the_default_session_grows_if_the_brokers_demand_it() {
     let refusal = worker(&broker, "session.timeout.ms=6000").start().await.unwrap_err();
     assert!(refusal.is_permanent(), "{refusal}");
     let with_default = worker(&broker, "session.timeout.ms=").start().await.unwrap();
-    until(async || with_default.is_leader(), true).await;
+    until_equal(true, async || with_default.is_leader()).await;
 }
 
 /// A member with the protocols of Java's worker.
@@ -210,5 +210,5 @@ async fn a_connector_that_names_the_registry_of_another_node_uses_that_of_its_wo
     );
     put(&own, "in", &config).await;
     let client = RegistryClient::new(&registry.url()).unwrap();
-    until(async || client.subjects("", Deleted::Hidden).await.unwrap(), ["t-value"]).await;
+    until_equal(["t-value"], async || client.subjects("", Deleted::Hidden).await.unwrap()).await;
 }

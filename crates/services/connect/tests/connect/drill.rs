@@ -1,12 +1,13 @@
 //! Workers in a copy of a cluster.
 #![cfg(test)]
 
-use crate::support::{ask, broker, call, call_with, properties, put, until, until_states, worker};
+use crate::support::{ask, broker, call, call_with, properties, put, until_states, worker};
 use headwater_broker::testing::TestBroker;
 use headwater_connect::{
     Connector, Error, Json, RunningWorker, Setting, Settings, Source, SourceContext, async_trait,
 };
 use headwater_connector::Finding;
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, Record};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -102,7 +103,7 @@ async fn a_copied_connector_contacts_nothing_until_it_is_resumed() {
     assert_eq!(database.contacted(), "own");
     put(&second, "copied", "connector.class=Database host=staging").await;
     ask(&second, "PUT /connectors/copied/resume").await;
-    until(async || database.contacted(), "own staging").await;
+    until_equal("own staging", async || database.contacted()).await;
     ask(&second, "PUT /connectors/copied/pause").await;
     until_states(&second, "copied", "PAUSED PAUSED").await;
     second.shutdown().await;
@@ -122,7 +123,7 @@ async fn a_standalone_worker_holds_the_connectors_of_its_files() {
     until_states(&worker, "copied", "STOPPED").await;
     assert_eq!(database.contacted(), "own");
     ask(&worker, "PUT /connectors/copied/resume").await;
-    until(async || database.contacted(), "own production").await;
+    until_equal("own production", async || database.contacted()).await;
     worker.shutdown().await;
 }
 

@@ -14,6 +14,7 @@ use headwater_connect::{
     SinkContext, SinkTask, Worker, WorkerConfig, Written, async_trait, json,
 };
 use headwater_connector::internal::Warehouse;
+use headwater_harness::wait::until_equal;
 use headwater_operations::iceberg;
 use headwater_producer::Producer;
 use parking_lot::Mutex;
@@ -100,7 +101,7 @@ async fn produce(client: Properties, values: &[&str]) {
 }
 
 async fn until_connectors(worker: &RunningWorker, expected: Json) {
-    until(async || ask(worker, "GET /connectors").await, expected).await;
+    until_equal(expected, async || ask(worker, "GET /connectors").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,12 +116,12 @@ async fn the_setting_starts_changes_and_stops_the_sink() {
         let it = &all["orders"];
         (it.is_served, it.lag, it.delay_ms.map(|it| it > 0), it.dead_letters)
     };
-    until(&progress, (Some(false), Some(2), Some(true), Some(0))).await;
+    until_equal((Some(false), Some(2), Some(true), Some(0)), &progress).await;
 
     set_mode(&admin, "orders", "value_json").await;
     let settings = format!("{CATALOG} connector.client.config.override.policy=None");
     let worker = worker(&broker, &settings).with(table.clone()).start().await.unwrap();
-    until(&progress, (Some(true), Some(0), Some(false), Some(1))).await;
+    until_equal((Some(true), Some(0), Some(false), Some(1)), &progress).await;
     let (config, records) = table.0.lock().clone();
     assert!(records > 0);
     assert_eq!(config["iceberg.tables"], "headwater.orders");
@@ -138,7 +139,7 @@ async fn the_setting_starts_changes_and_stops_the_sink() {
 
     set_mode(&admin, "orders", "key_value").await;
     let has_bytes = async || table.0.lock().0["value.converter"].ends_with("ByteArrayConverter");
-    until(has_bytes, true).await;
+    until_equal(true, has_bytes).await;
     set_mode(&admin, "orders", "disabled").await;
     until_connectors(&worker, json!([])).await;
     worker.shutdown().await;
@@ -162,7 +163,7 @@ async fn the_task_gets_the_topics_history_retention_and_compaction() {
         ("headwater.iceberg.retention.ms", "-1", "5 - -"),
     ] {
         set(&admin, "orders", name, value).await;
-        until(&given, expected.to_owned()).await;
+        until_equal(expected.to_owned(), &given).await;
     }
     worker.shutdown().await;
 }
@@ -204,7 +205,7 @@ async fn a_recreated_topic_restarts_the_sink_with_its_id() {
             let id = listed.iter().find(|it| it.name == "a").map(|it| it.id.to_string());
             id.is_some() && table.0.lock().0.get(iceberg::MARKER) == id.as_ref()
         };
-        until(has_id, true).await;
+        until_equal(true, has_id).await;
         let topics = vec![TopicKey::Name("a".to_owned())];
         let deleted = admin.delete_topics(DeleteTopics { topics, timeout_ms: 0 }).await;
         assert!(deleted.values().all(Result::is_ok));
@@ -239,7 +240,8 @@ async fn a_worker_needs_only_the_documented_permissions() {
     let acls = acls.map(|(operation, resource)| Acl::allow("User:*", operation, resource).unwrap());
     let count = acls.len();
     assert!(admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
-    until(async || admin.describe_acls(AclFilter::default()).await.unwrap().len(), count).await;
+    until_equal(count, async || admin.describe_acls(AclFilter::default()).await.unwrap().len())
+        .await;
     create(&admin, "closed", "key_value").await;
     create(&admin, "orders", "key_value").await;
     produce(login, &["a"]).await;
@@ -250,7 +252,7 @@ async fn a_worker_needs_only_the_documented_permissions() {
     settings.extend(security.client_properties("alice"));
     let worker = Worker::new(WorkerConfig::from_properties(settings).unwrap());
     let worker = worker.with(table.clone()).start().await.unwrap();
-    until(async || table.0.lock().1 > 0, true).await;
+    until_equal(true, async || table.0.lock().1 > 0).await;
     until_connectors(&worker, json!(["iceberg-orders"])).await;
 
     let denial = Acl::deny("User:alice", Operation::DescribeConfigs, topic("orders")).unwrap();
@@ -266,7 +268,7 @@ async fn replay(worker: &RunningWorker) -> String {
 }
 
 async fn until_replay_says(worker: &RunningWorker, text: &str) {
-    until(async || Some(replay(worker).await).filter(|it| !it.contains(text)), None).await;
+    until_equal(None, async || Some(replay(worker).await).filter(|it| !it.contains(text))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,7 +292,7 @@ async fn a_replay_is_refused_while_the_connector_has_an_old_mode() {
         set_mode(&admin, "orders", if has_json { "key_value" } else { "value_json" }).await;
         replay(&second).await.contains("lacks the topic's new mode")
     };
-    until(is_refused, true).await;
+    until_equal(true, is_refused).await;
     second.shutdown().await;
 }
 

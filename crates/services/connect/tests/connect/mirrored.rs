@@ -6,6 +6,7 @@ mod mirror;
 
 use crate::support::{Probe, broker, put, until_states};
 use headwater_client::AdminClient;
+use headwater_harness::wait::until_equal;
 use mirror::{create_mirror, cut_over};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,7 +41,7 @@ async fn a_worker_waits_for_the_cut_over_and_then_runs_the_connectors() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_gets_its_table_only_after_the_cut_over() {
     use crate::iceberg::{CATALOG, Table, admin, create};
-    use crate::support::{ask, until, worker};
+    use crate::support::{ask, worker};
     use headwater_operations::iceberg::{self, Hold};
 
     let (source, target, table) = (broker(), broker(), Table::default());
@@ -49,7 +50,7 @@ async fn a_copy_gets_its_table_only_after_the_cut_over() {
     create_mirror(source.bootstrap(), &standby).await;
     let has_mode =
         async || iceberg::settings(&standby, &topics).await["orders"].as_ref().unwrap().is_some();
-    until(has_mode, true).await;
+    until_equal(true, has_mode).await;
     assert_eq!(iceberg::held(&standby, &topics).await.unwrap()["orders"], Hold::Standby);
     assert!(iceberg::served(&standby, &topics).await.is_empty());
 
@@ -57,9 +58,11 @@ async fn a_copy_gets_its_table_only_after_the_cut_over() {
     create(&standby, "own", "key_value").await;
     let worker = worker(&target, CATALOG).with(table).start().await.unwrap();
     let connectors = async || ask(&worker, "GET /connectors").await.to_string();
-    until(&connectors, r#"["iceberg-own"]"#.to_owned()).await;
+    until_equal(r#"["iceberg-own"]"#.to_owned(), &connectors).await;
     cut_over(&standby).await;
-    until(async || iceberg::served(&standby, &topics).await.get("orders").copied(), Some(true))
-        .await;
+    until_equal(Some(true), async || {
+        iceberg::served(&standby, &topics).await.get("orders").copied()
+    })
+    .await;
     worker.shutdown().await;
 }

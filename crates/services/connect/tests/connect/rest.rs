@@ -1,7 +1,7 @@
 //! Plays the requests of `rest_answers.txt`, and expects the answers of Java's worker.
 #![cfg(test)]
 
-use crate::support::{PATIENCE, broker, call, put, until, until_states, worker};
+use crate::support::{PATIENCE, broker, call, put, until_states, worker};
 use headwater_broker::testing::TestBroker;
 use headwater_client::internal::http::Call;
 use headwater_connect::internal::advise_if_missing;
@@ -9,6 +9,7 @@ use headwater_connect::{
     Connector, Error, Json, Kind, RunningWorker, Setting, Settings, Source, SourceContext,
     async_trait, json,
 };
+use headwater_harness::wait::until_equal;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -161,7 +162,7 @@ async fn every_request_for_a_missing_connector_gets_the_programs_advice() {
             let (status, answer) = call(&small, line, body.clone()).await;
             (line, status, answer.to_string().contains("no connector Vault; build it"))
         };
-        until(advised, (line, status, true)).await;
+        until_equal((line, status, true), advised).await;
     }
     small.shutdown().await;
 }

@@ -1,12 +1,13 @@
 //! Workers behind HTTPS, on a broker with TLS and logins, and without the right to transactions.
 #![cfg(test)]
 
-use crate::support::{PATIENCE, broker, put, until, until_states, worker_settings};
+use crate::support::{PATIENCE, broker, put, until_states, worker_settings};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_connect::{Properties, RunningWorker, StartError, Worker, WorkerConfig, json};
+use headwater_harness::wait::until_equal;
 use tempfile::TempDir;
 
 const NO_GROUP_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
@@ -40,7 +41,7 @@ async fn copy_a_file(worker: &RunningWorker, folder: &TempDir) {
     put(worker, "in", &source).await;
     let sink = format!("connector.class=FileStreamSink topics=t file={}", to.display());
     put(worker, "out", &sink).await;
-    until(async || std::fs::read_to_string(&to).unwrap_or_default(), "a\nb\n").await;
+    until_equal("a\nb\n", async || std::fs::read_to_string(&to).unwrap_or_default()).await;
     until_states(worker, "in", "RUNNING RUNNING").await;
 }
 
@@ -104,7 +105,7 @@ async fn without_the_right_to_transactions_only_exactly_once_is_refused() {
     // The worker is Alice, and its callers have no login.
     let acls = acls.map(|(operation, resource)| Acl::allow("User:*", operation, resource).unwrap());
     assert!(admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
-    until(async || admin.describe_acls(AclFilter::default()).await.unwrap().len(), 4).await;
+    until_equal(4, async || admin.describe_acls(AclFilter::default()).await.unwrap().len()).await;
 
     let worker = start(as_alice(&broker, &security, &folder, "")).await.unwrap();
     copy_a_file(&worker, &folder).await;

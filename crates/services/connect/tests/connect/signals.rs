@@ -10,6 +10,7 @@ use headwater_connect::{
     Batch, Connector, Error, Json, Setting, Settings, SignalTopic, Source, SourceContext,
     async_trait, json,
 };
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ async fn each_signal_arrives_once() {
         ask(&worker, "GET /connectors/c/offsets").await["offsets"][0]["offset"]["seen"].clone()
     };
     put(&worker, "c", "connector.class=Listener protocol=PLAINTEXT").await;
-    until(&seen, Json::from("b")).await;
+    until_equal(Json::from("b"), &seen).await;
 
     // Another connector moves the shared group while this one is stopped.
     ask(&worker, "PUT /connectors/c/stop").await;
@@ -84,7 +85,7 @@ async fn each_signal_arrives_once() {
     send("c d").await;
     commit(4).await;
     ask(&worker, "PUT /connectors/c/resume").await;
-    until(&seen, Json::from("bcd")).await;
+    until_equal(Json::from("bcd"), &seen).await;
 
     ask(&worker, "PUT /connectors/c/stop").await;
     until_states(&worker, "c", "STOPPED").await;
@@ -93,7 +94,7 @@ async fn each_signal_arrives_once() {
     assert!(admin.delete_topics(call).await.values().all(Result::is_ok));
     send("e f g h i").await;
     ask(&worker, "PUT /connectors/c/resume").await;
-    until(&seen, Json::from("bcdefghi")).await;
+    until_equal(Json::from("bcdefghi"), &seen).await;
 
     put(&worker, "bad", "connector.class=Listener protocol=SECURE").await;
     until_states(&worker, "bad", "RUNNING FAILED").await;

@@ -7,6 +7,7 @@ use headwater_connect::{
     Connector, Error, Json, Properties, RunningWorker, Setting, Settings, Source, SourceContext,
     Worker, WorkerConfig, async_trait,
 };
+use headwater_harness::wait::until_equal;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,23 +72,6 @@ pub async fn put(worker: &RunningWorker, name: &str, config: &str) {
     assert!(status < 300, "{status} {answer}");
 }
 
-/// Waits until `look` gives the expected value.
-pub async fn until<T: PartialEq<U> + std::fmt::Debug, U: std::fmt::Debug>(
-    look: impl AsyncFn() -> T,
-    expected: U,
-) {
-    let (mut pace, began) =
-        (tokio::time::interval(Duration::from_millis(20)), std::time::Instant::now());
-    loop {
-        let found = look().await;
-        if found == expected {
-            return;
-        }
-        assert!(began.elapsed() < PATIENCE, "found {found:?}, expected {expected:?}");
-        pace.tick().await;
-    }
-}
-
 /// Waits for the states of a connector and of its tasks, with spaces between them.
 pub async fn until_states(worker: &RunningWorker, name: &str, expected: &str) {
     let states = async || {
@@ -97,7 +81,7 @@ pub async fn until_states(worker: &RunningWorker, name: &str, expected: &str) {
             .chain(status["tasks"].as_array().into_iter().flatten());
         all.filter_map(|it| it["state"].as_str()).collect::<Vec<_>>().join(" ")
     };
-    until(states, expected).await;
+    until_equal(expected, states).await;
 }
 
 /// The facts that the probes of all workers share.
@@ -139,7 +123,7 @@ impl Probe {
             workers.sort_unstable();
             String::from_iter(workers)
         };
-        until(workers, expected).await;
+        until_equal(expected, workers).await;
     }
 
     pub fn starts(&self) -> usize {

@@ -1,7 +1,8 @@
 //! A worker starts on the three topics that the worker of Apache Kafka 4.3.1 has left.
 
-use crate::support::{PATIENCE, Probe, ask, broker, put, until, until_states, worker};
+use crate::support::{PATIENCE, Probe, ask, broker, put, until_states, worker};
 use headwater_connect::json;
+use headwater_harness::wait::until_equal;
 use headwater_state_topic::{Connect, Entry, Fencing, State, StateTopic, TopicSpec, WriteError};
 use std::collections::BTreeMap;
 
@@ -68,10 +69,9 @@ async fn connectors_go_on_at_their_offsets_and_in_their_states() {
     let trace =
         ask(&ours, "GET /connectors/foreign/status").await["connector"]["trace"].to_string();
     assert!(trace.contains("a.Foreign") && trace.contains("FileStreamSourceConnector"), "{trace}");
-    until(
-        async || std::fs::read_to_string(folder.path().join("sink.txt")).unwrap_or_default(),
-        "four\n",
-    )
+    until_equal("four\n", async || {
+        std::fs::read_to_string(folder.path().join("sink.txt")).unwrap_or_default()
+    })
     .await;
     assert_eq!(
         ask(&ours, "GET /connectors/paused/topics").await,
@@ -81,8 +81,10 @@ async fn connectors_go_on_at_their_offsets_and_in_their_states() {
     assert!(configs.read(|it| it.0["task-sink-0"].contains("headwater.SinkTask")));
 
     ask(&ours, "DELETE /connectors/sink").await;
-    until(async || statuses.read(|it| it.0.keys().filter(|key| key.contains("sink")).count()), 0)
-        .await;
+    until_equal(0, async || {
+        statuses.read(|it| it.0.keys().filter(|key| key.contains("sink")).count())
+    })
+    .await;
     ours.shutdown().await;
     statuses.catch_up().await.unwrap();
     assert!(statuses.read(|it| it.0["status-task-source-0"].contains("UNASSIGNED")));

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_client::admin::ScramHash;
+use headwater_harness::wait::until;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,13 +78,13 @@ async fn a_changed_password_ends_the_login_on_each_console() {
     let (second, unused) =
         (site.console_with_form(&keys).await, site.console_with_form(&keys).await);
     let login = json!({"user": "erin", "password": "erin-secret"});
-    eventually(async || first.call("session.login", login.clone()).await.0 == 200).await;
+    until(async || first.call("session.login", login.clone()).await.0 == 200).await;
     let erin = first.log_in("erin").await;
     assert_eq!(erin.at(&second).login_status().await, 200);
 
     site.admin.set_scram_password("erin", ScramHash::Sha256, "changed", 4096).await.unwrap();
     for console in [&first, &second] {
-        eventually(async || erin.at(console).login_status().await == 401).await;
+        until(async || erin.at(console).login_status().await == 401).await;
     }
     assert_eq!(erin.at(&unused).login_status().await, 401);
     assert!(audit_lines("erin-secret").is_empty());
@@ -94,6 +95,6 @@ async fn a_login_expires_at_the_same_time_on_each_console() {
     let (site, keys) = (Site::with_acls(), format!("session.keys={OLD_KEY}"));
     let brief = site.console_with_form(&format!("{keys} session.lifetime.ms=3000")).await;
     let bob = brief.log_in("bob").await;
-    eventually(async || bob.login_status().await == 401).await;
+    until(async || bob.login_status().await == 401).await;
     assert_eq!(bob.at(&site.console_with_form(&keys).await).login_status().await, 401);
 }

@@ -6,6 +6,7 @@ use headwater_client::AdminClient;
 use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, ConfigOperation, CreateTopics, NewTopic, PartitionKey,
 };
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, Record, TransactionalProducer};
 use serde_json::{Value, json};
 
@@ -49,7 +50,7 @@ async fn both_kinds_of_login_get_the_same_reasons() {
     let file = site.users_file(["alice"].into_iter());
     let shared = site.console_as_node(&format!("{file} {services}")).await.of("alice");
     for page in [personal, shared] {
-        eventually(async || read(&page, "permissions.check", needs.clone()).await == reasons).await;
+        until(async || read(&page, "permissions.check", needs.clone()).await == reasons).await;
         let too_many = json!(vec![need("READ", "topic", "orders"); 201]);
         assert_eq!(page.call("permissions.check", too_many).await.0, 400);
     }
@@ -70,7 +71,7 @@ async fn the_rules_are_listed_with_the_violations_that_the_user_may_see() {
         "violations": [{"topic": "orders", "value": "604800000", "rule": "*:retention.ms=..5"}],
         "unchecked_topics": 0,
     });
-    eventually(async || read(&page, "rules.list", json!({})).await == expected).await;
+    until(async || read(&page, "rules.list", json!({})).await == expected).await;
 }
 
 #[tokio::test]
@@ -103,7 +104,7 @@ async fn counts_and_lags_leave_out_markers_and_name_offsets_out_of_range() {
     let exact = |value: &str| json!({"value": value, "is_estimate": false});
     let lag = |records: Value, outside: usize| json!({"records": records, "out_of_range": outside});
     let expect = async |records: &str, lags: [Value; 3]| {
-        eventually(async || {
+        until(async || {
             let topic = read(&page, "topics.describe", json!({"name": "paid"})).await;
             let list = read(&page, "groups.list", json!({})).await;
             let listed = list["groups"].as_array().unwrap().iter().map(|it| it["lag"].clone());
@@ -112,11 +113,11 @@ async fn counts_and_lags_leave_out_markers_and_name_offsets_out_of_range() {
         .await;
         for (name, lag) in ["ahead", "done", "slow"].into_iter().zip(&lags) {
             let group = async || read(&page, "groups.describe", json!({"name": name})).await;
-            eventually(async || group().await["lag"] == *lag).await;
+            until(async || group().await["lag"] == *lag).await;
         }
     };
     let partitions = async || read(&page, "topics.partitions", json!({"name": "paid"})).await;
-    eventually(async || partitions().await["partitions"][0]["end"] == "6").await;
+    until(async || partitions().await["partitions"][0]["end"] == "6").await;
     expect("3", [lag(Value::Null, 1), lag(exact("0"), 0), lag(exact("2"), 0)]).await;
 
     let emptied = read(&page, "topics.empty", json!({"topic": "paid", "partitions": []})).await;
@@ -184,17 +185,16 @@ async fn an_offline_partition_marks_the_lag_and_leaves_a_gap_in_the_charts() {
     admin.alter_group_offsets(AlterGroupOffsets { group: "g".into(), offsets }).await;
     let listed = async || read(&page, "groups.list", json!({})).await["groups"][0]["lag"].take();
     let records = |value: &str| json!({"value": value, "is_estimate": false});
-    eventually(async || listed().await == json!({"records": records("2"), "out_of_range": 0}))
-        .await;
+    until(async || listed().await == json!({"records": records("2"), "out_of_range": 0})).await;
     let past = async || {
         let history = read(&page, "history.cluster", json!({})).await;
         Vec::from_iter(history["lag"].as_array().unwrap().iter().map(|it| it["value"].as_f64()))
     };
-    eventually(async || past().await.contains(&Some(2.0))).await;
+    until(async || past().await.contains(&Some(2.0))).await;
 
     cluster.broker(second).stop();
     let partial = json!({"records": records("1"), "out_of_range": 0, "is_partial": true});
-    eventually(async || listed().await == partial && past().await.last() == Some(&None)).await;
+    until(async || listed().await == partial && past().await.last() == Some(&None)).await;
     assert!(!past().await.contains(&Some(1.0)));
     assert_eq!(read(&page, "cluster.overview", json!({})).await["bytes"], Value::Null);
 }
@@ -241,12 +241,12 @@ async fn the_rate_of_a_group_leaves_out_its_own_topics_as_the_flow_map_does() {
     }
     let page = site.console_as_node("").await;
     let group = async || read(&page, "groups.describe", json!({"name": "app"})).await;
-    eventually(async || group().await["rate"] == 0.0).await;
+    until(async || group().await["rate"] == 0.0).await;
     for topic in &topics[1..] {
         commit(&site, "app", topic, 10).await;
     }
     let is_read = |topic: &Value| topic["read"].as_f64() > Some(0.0);
-    eventually(async || {
+    until(async || {
         let group = group().await;
         assert_eq!(group["rate"], 0.0, "{group}");
         group["topics"].as_array().unwrap().iter().filter(|it| is_read(it)).count() == 2
@@ -260,7 +260,7 @@ async fn the_rate_of_a_group_leaves_out_its_own_topics_as_the_flow_map_does() {
     );
 
     commit(&site, "app", "input", 10).await;
-    eventually(async || group().await["rate"].as_f64() > Some(0.0)).await;
+    until(async || group().await["rate"].as_f64() > Some(0.0)).await;
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use headwater_client::admin::{
     ConfigResource, PartitionKey,
 };
 use headwater_console::ROUTES;
+use headwater_harness::wait::until;
 use headwater_producer::{Record, TransactionalProducer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -237,7 +238,7 @@ async fn health_and_a_drain_name_only_the_topics_that_the_user_may_describe() {
         ("drain.plan", json!({"broker": 1}), "replica"),
         ("balancer.preview", json!({"brokers": [1], "racks": []}), "no leader"),
     ] {
-        eventually(async || owner.call(call, input.clone()).await.1.contains("orders")).await;
+        until(async || owner.call(call, input.clone()).await.1.contains("orders")).await;
         let text = ops.call(call, input).await.1;
         assert!(text.contains(mark) && !text.contains("orders"), "{text}");
     }
@@ -259,7 +260,7 @@ async fn a_mirror_names_only_what_the_user_may_see() {
     let with_form = (form.log_in("bob").await, form.log_in("alice").await);
     for (ops, owner) in [(console.of("bob"), console.of("alice")), with_form] {
         for mark in [r#""name":"orders""#, r#""subject":"taken""#] {
-            eventually(async || owner.call("mirrors.list", json!({})).await.1.contains(mark)).await;
+            until(async || owner.call("mirrors.list", json!({})).await.1.contains(mark)).await;
         }
         let text = ops.call("mirrors.list", json!({})).await.1;
         assert!(text.contains(r#""kind":"conflict""#), "{text}");

@@ -4,6 +4,7 @@ use crate::operations::read;
 use crate::support::*;
 use headwater_client::admin::PartitionKey;
 use headwater_consumer::ShareConsumer;
+use headwater_harness::wait::until;
 use serde_json::json;
 
 #[tokio::test]
@@ -20,7 +21,7 @@ async fn a_share_group_has_a_lag_and_an_oldest_lock_and_can_be_reset() {
     assert_eq!(worker.poll().await.unwrap()[0].offset(), 1);
 
     let page = site.console_as_node("").await;
-    eventually(async || {
+    until(async || {
         read(&page, "groups.list", json!({})).await["groups"][0]["lag"]["records"]["value"] == "2"
     })
     .await;

@@ -8,6 +8,7 @@ use headwater_client::AdminClient;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_console::{Console, ConsoleConfig};
+use headwater_harness::wait::until;
 use headwater_http::testing::basic;
 use headwater_http::{Authorizer, HttpSettings, Need, Principal, Route, Server, Service};
 use headwater_producer::{Producer, Record};
@@ -58,8 +59,7 @@ impl Site {
         let topics = [(topic.to_owned(), NewTopic::default())].into();
         let created = self.admin.create_topics(CreateTopics { topics, ..Default::default() }).await;
         assert!(created.values().all(Result::is_ok), "{created:?}");
-        eventually(async || self.admin.describe_topics([topic.to_owned()]).await[topic].is_ok())
-            .await;
+        until(async || self.admin.describe_topics([topic.to_owned()]).await[topic].is_ok()).await;
         let producer = Producer::from_properties(self.properties()).unwrap();
         for (key, value) in records {
             producer.send(Record::to(topic).key(*key).value(*value)).await.unwrap().await.unwrap();
@@ -80,7 +80,7 @@ impl Site {
             }
         }
         assert!(self.admin.create_acls(acls.clone()).await.iter().all(Result::is_ok));
-        eventually(async || {
+        until(async || {
             let known = self.admin.describe_acls(AclFilter::default()).await.unwrap();
             acls.iter().all(|acl| known.contains(acl))
         })
@@ -331,15 +331,6 @@ pub fn resend(topic: &str, offset: i64, target: &str) -> Value {
 
 pub fn script(text: &str) -> Value {
     json!({"text": text, "from": "earliest"})
-}
-
-pub async fn eventually(mut is_so: impl AsyncFnMut() -> bool) {
-    let (mut ticks, began) =
-        (tokio::time::interval(Duration::from_millis(100)), tokio::time::Instant::now());
-    while !is_so().await {
-        assert!(began.elapsed() < PATIENCE, "the awaited state has not come");
-        ticks.tick().await;
-    }
 }
 
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());

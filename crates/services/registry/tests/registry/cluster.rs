@@ -1,10 +1,9 @@
 //! Several registries on one topic.
 
-use crate::{
-    at_once, broker, call, call_with, get, patient_config, register, schema, start, until,
-};
+use crate::{at_once, broker, call, call_with, get, patient_config, register, schema, start};
 use futures_util::future::join_all;
 use headwater_broker::testing::{Api, ErrorCode, TestCluster};
+use headwater_harness::wait::until;
 use headwater_registry::Registry;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

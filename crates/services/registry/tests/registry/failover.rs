@@ -2,10 +2,11 @@
 #![cfg(test)]
 
 use crate::mirrored::mirror::{create_mirror, cut_over, force_stop};
-use crate::{broker, register, start, until};
+use crate::{broker, register, start};
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_harness::wait::until;
 use headwater_operations::mirror;
 
 const TOPIC: &str = "_schemas";

@@ -11,6 +11,7 @@ mod topic;
 
 use headwater_broker::testing::TestBroker;
 use headwater_client::internal::http::Call;
+use headwater_harness::wait::until;
 use headwater_registry::{Registry, RegistryConfig, StartError};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -95,15 +96,4 @@ async fn at_once(began: Instant, holds: impl AsyncFn() -> bool) {
         assert!(began.elapsed() >= CATCH_UP_TIME, "the follower has not waited for the change");
         until(holds).await;
     }
-}
-
-#[cfg(test)]
-async fn until(holds: impl AsyncFn() -> bool) {
-    let mut pace = tokio::time::interval(Duration::from_millis(20));
-    let waited = async {
-        while !holds().await {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap();
 }

@@ -1,12 +1,13 @@
 //! The move from Confluent's registry and back, with a scripted one in its place.
 
-use crate::{broker, call, call_with, get, register, schema, start, until};
+use crate::{broker, call, call_with, get, register, schema, start};
 use axum::Router;
 use axum::extract::Request;
 use headwater_broker::testing::TestBroker;
 use headwater_consumer::internal::membership::{
     Assignor, Bytes, Candidate, Event, GroupOptions, Membership,
 };
+use headwater_harness::wait::until;
 use headwater_http::{HttpSettings, Server, Service};
 use headwater_state_topic::{Connect, Entry, Fencing, State, StateTopic, TopicSpec};
 use serde_json::{Value, json};

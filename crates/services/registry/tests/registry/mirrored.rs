@@ -3,8 +3,9 @@
 #[path = "../../../../service-common/operations/tests/shared/mirror.rs"]
 pub(crate) mod mirror;
 
-use crate::{broker, call, get, register, schema, start, until};
+use crate::{broker, call, get, register, schema, start};
 use headwater_client::AdminClient;
+use headwater_harness::wait::until;
 use mirror::{create_mirror, cut_over};
 
 #[tokio::test(flavor = "multi_thread")]

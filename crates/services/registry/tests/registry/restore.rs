@@ -1,9 +1,10 @@
 //! A broker whose data goes back to a backup.
 
-use crate::{broker, call, get, register, schema, start, until};
+use crate::{broker, call, get, register, schema, start};
 use futures_util::FutureExt;
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
+use headwater_harness::wait::until;
 use headwater_operations::tier::schemas::reserve_schema_ids;
 use serde_json::json;
 use std::path::Path;
@@ -23,14 +24,14 @@ async fn backed_up() -> (TestBroker, TempDir) {
     assert_eq!(register(&registry, "a").await, 1);
     registry.shutdown().await;
     broker.stop();
-    copy(broker.folder(), backup.path());
+    copy(broker.log_dir(), backup.path());
     broker.restart();
     (broker, backup)
 }
 
 fn restore(broker: &mut TestBroker, backup: &TempDir) {
     broker.lose_disk();
-    copy(backup.path(), broker.folder());
+    copy(backup.path(), broker.log_dir());
     broker.restart();
 }
 

@@ -1,10 +1,11 @@
 //! The registry and the state of its topic and its broker.
 
-use crate::{broker, call, get, register, schema, start, until};
+use crate::{broker, call, get, register, schema, start};
 use headwater_broker::testing::{Api, ErrorCode, TestBroker};
 use headwater_client::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
 use headwater_client::protocol::messages::describe_groups::DescribeGroupsRequest;
 use headwater_client::{AdminClient, Destination};
+use headwater_harness::wait::until;
 use serde_json::json;
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The consumer instances of version 2.
 
 use crate::support::*;
+use headwater_harness::wait::until;
 use headwater_settings::{Memory, Servers};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -141,7 +142,7 @@ async fn a_deletion_ends_a_waiting_request_and_commits_none_of_its_records() {
     // Zero means the default. The request's own commit shows that it has begun.
     let records = format!("{one}/records?timeout=0");
     let (waiting, _) = tokio::join!(site.refused("GET", &records, Value::Null), async {
-        eventually(async || (site.committed().await == 1).then_some(())).await;
+        until(async || (site.committed().await == 1).then_some(())).await;
         site.ok("DELETE", &one, Value::Null).await
     });
     assert_eq!((waiting, site.committed().await), (40403, 1.into()));
@@ -231,7 +232,7 @@ async fn instances_are_bounded_and_forgotten_ones_expire() {
     let settings = [("bootstrap.servers", &*brokers), ("consumer.instance.timeout.ms", "300")];
     let hasty = Site::with(properties(&settings), Vec::new()).await;
     let one = hasty.instance(json!({})).await;
-    eventually(async || {
+    until(async || {
         let (_, page) = hasty.send("GET", "/metrics", &[], "").await;
         page.contains("\nheadwater_rest_consumer_instances 0\n").then_some(())
     })

@@ -4,6 +4,7 @@ use crate::secured::*;
 use crate::support::*;
 use headwater_client::acl::Operation::*;
 use headwater_client::acl::Resource;
+use headwater_harness::wait::until;
 use headwater_http::testing::{OpenPost, basic, check_routes};
 use headwater_rest::ROUTES;
 use serde_json::Value::Null;
@@ -200,7 +201,7 @@ async fn an_instance_stops_without_its_acls_and_loses_no_record() {
     // The request gathers two records and waits for more. Its own commit shows that it has begun.
     let records = format!("{one}/records?timeout=60000");
     tokio::join!(site.denies("GET", &records, Null, "READ on the topic t"), async {
-        eventually(async || (site.committed().await == 1).then_some(())).await;
+        until(async || (site.committed().await == 1).then_some(())).await;
         site.revoke(Read, topic("t")).await;
     });
     site.denies("POST", &format!("{one}/offsets"), Null, "READ on the topic t").await;
@@ -209,7 +210,7 @@ async fn an_instance_stops_without_its_acls_and_loses_no_record() {
 
     site.revoke(Read, group("g")).await;
     site.denies("GET", &records, Null, "READ on the group g").await;
-    eventually(async || {
+    until(async || {
         let (_, page) = site.send("GET", "/metrics", &[], "").await;
         page.contains("\nheadwater_rest_consumer_instances 0\n").then_some(())
     })

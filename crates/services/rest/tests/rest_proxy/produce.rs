@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_broker::testing::TestBroker;
+use headwater_harness::wait::until;
 use headwater_http::testing::OpenPost;
 use serde_json::{Value, json};
 
@@ -239,10 +240,8 @@ async fn a_full_producer_ends_an_open_body() {
     .await;
     let path = "~/topics/t/records";
     // The producer must know the topic.
-    eventually(async || {
-        site.send("POST", path, &[], GOOD).await.1.contains("offset").then_some(())
-    })
-    .await;
+    until(async || site.send("POST", path, &[], GOOD).await.1.contains("offset").then_some(()))
+        .await;
     site.registry.as_mut().unwrap().broker().pause();
     let mut post = open_body(&site).await;
     let request = json!({"value": {"type": "JSON", "data": "x".repeat(800)}});

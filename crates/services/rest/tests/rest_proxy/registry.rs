@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::acl::Operation::{Describe, Read, Write};
+use headwater_harness::wait::until;
 use headwater_registry::{Registry, RegistryConfig};
 use headwater_registry_client::{
     Config, Definition, Deleted, Deletion, Reference, RegistryClient, SchemaType, Version,
@@ -154,8 +155,7 @@ async fn the_proxy_starts_before_a_registry_with_tls_and_a_login() {
     let config = RegistryConfig::from_properties(settings).unwrap();
     drop(late);
     let registry = Registry::start(config).await.unwrap();
-    eventually(async || (produce(&site, value.clone()).await["error_code"] == 200).then_some(()))
-        .await;
+    until(async || (produce(&site, value.clone()).await["error_code"] == 200).then_some(())).await;
     registry.shutdown().await;
     for path in [keys, trust, users] {
         std::fs::remove_file(path).unwrap();

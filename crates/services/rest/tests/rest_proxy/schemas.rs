@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_broker::testing::TestBroker;
+use headwater_harness::wait::until;
 use headwater_registry_client::{Definition, Deletion, RegistryClient, SchemaType};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -119,7 +120,7 @@ async fn a_new_field_of_the_latest_schema_counts_at_once() {
 
     // The proxy asks again a moment later, also for data that fits the cached version.
     registry.delete_subject("t-value", Deletion::Soft).await.unwrap();
-    eventually(async || {
+    until(async || {
         (produce(&site, json!({"data": {"a": 1}})).await["error_code"] == 400).then_some(())
     })
     .await;
@@ -143,14 +144,12 @@ async fn a_known_schema_outlasts_the_registry() {
     assert_eq!(produce(&site, latest.clone()).await["error_code"], 200);
     drop(server);
     let unknown = json!({"schema_version": 1, "data": {"a": 1}, "subject": "other"});
-    eventually(async || {
-        (produce(&site, unknown.clone()).await["error_code"] == 40801).then_some(())
-    })
-    .await;
+    until(async || (produce(&site, unknown.clone()).await["error_code"] == 40801).then_some(()))
+        .await;
 
     // The renewal of the latest schema is due after a second.
     let down_since = Instant::now();
-    eventually(async || {
+    until(async || {
         let is_past_renewal = down_since.elapsed() > Duration::from_millis(1_500);
         assert_eq!(produce(&site, latest.clone()).await["error_code"], 200);
         is_past_renewal.then_some(())

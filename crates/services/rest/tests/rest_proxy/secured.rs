@@ -5,6 +5,7 @@ use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, ClientConfig, Security};
+use headwater_harness::wait::until;
 use headwater_http::testing::{basic, route_users};
 use serde_json::Value;
 use std::cell::Cell;
@@ -80,7 +81,7 @@ impl Secured {
         acls.push(Acl::allow("User:probe", Operation::Describe, topic(&marker)).unwrap());
         assert!(self.admin.create_acls(acls).await.iter().all(Result::is_ok));
         let url = format!("{}/topics/{marker}/partitions", self.proxy.url());
-        eventually(async || {
+        until(async || {
             let headers = vec![("authorization", basic("probe", "probe"))];
             let answer = Call { headers, timeout: PATIENCE, ..Call::get(&url) }.send().await;
             (answer.unwrap().status == 404).then_some(())

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_client::internal::http::StreamingResponse;
+use headwater_harness::wait;
 use headwater_producer::{Header, Producer, Record};
 use serde_json::{Value, json};
 
@@ -96,7 +97,7 @@ async fn events_resume_behind_their_last_id_and_readers_are_bounded() {
     drop(first);
 
     site.fill(0, [3]).await;
-    let mut second = eventually(async || {
+    let mut second = wait::until(async || {
         let resumed = site.open("GET", path, &[EVENTS, ("last-event-id", "0:1,1:1")], "").await;
         (resumed.status == 200).then_some(resumed)
     })

@@ -1,6 +1,7 @@
 //! A cluster with a proxy, and a client for it.
 
 use headwater_client::internal::http::{Call, StreamingResponse};
+use headwater_harness::wait::until;
 use headwater_registry::testing::TestRegistry;
 use headwater_rest::{RestConfig, RestProxy};
 use serde_json::{Value, json};
@@ -27,18 +28,6 @@ pub fn avro_record(name: &str, fields: &[(&str, Value)]) -> String {
     let fields: Value =
         fields.iter().map(|(name, kind)| json!({"name": name, "type": kind})).collect();
     json!({"type": "record", "name": name, "fields": fields}).to_string()
-}
-
-/// Repeats a check until it gives something.
-pub async fn eventually<T>(check: impl AsyncFn() -> Option<T>) -> T {
-    let (began, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));
-    loop {
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(began.elapsed() < PATIENCE, "the condition never held");
-        ticks.tick().await;
-    }
 }
 
 pub struct Site {
@@ -88,7 +77,7 @@ impl Site {
         let body = json!({"topic_name": topic, "partitions_count": partitions});
         assert_eq!(self.json("POST", "~/topics", body).await.0, 201);
         let path = format!("/topics/{topic}/partitions/{}/offsets", partitions - 1);
-        eventually(async || (self.send("GET", &path, &[], "").await.0 == 200).then_some(())).await;
+        until(async || (self.send("GET", &path, &[], "").await.0 == 200).then_some(())).await;
     }
 
     /// `~` stands for the cluster's path.
@@ -141,7 +130,7 @@ impl Site {
 
     /// Waits until a `GET` has this value at this JSON pointer.
     pub async fn expect(&self, path: &str, pointer: &str, value: Value) {
-        eventually(async || {
+        until(async || {
             (self.json("GET", path, Value::Null).await.1.pointer(pointer) == Some(&value))
                 .then_some(())
         })

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_client::admin::{CreatePartitions, MorePartitions};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Record, TransactionalProducer};
 use serde_json::json;
 
@@ -145,7 +146,7 @@ async fn other_servers_finish_a_reset_and_leave_no_stale_row() {
     transaction.commit().await.unwrap();
     client.expect(CITIES, json!([["Kiel", 2]])).await;
     client.expect(COPIED, json!([["Kiel", 2]])).await;
-    until(0, async || cluster.topics(&old_changelog).await.len()).await;
+    until_equal(0, async || cluster.topics(&old_changelog).await.len()).await;
 }
 
 #[tokio::test]
@@ -160,7 +161,7 @@ async fn a_reset_appends_to_a_stream_and_restores_a_deleted_sink() {
     client.expect(seen, json!([["Ulm"], ["Ulm"]])).await;
     client.run(&format!("PAUSE {id};")).await;
     cluster.delete("SEEN").await;
-    until(false, async || cluster.topics("SEEN").await.contains(&"SEEN".to_owned())).await;
+    until_equal(false, async || cluster.topics("SEEN").await.contains(&"SEEN".to_owned())).await;
     client.run(&format!("RESET QUERY {id}; RESUME {id};")).await;
     client.expect(seen, json!([["Ulm"]])).await;
 }
@@ -176,7 +177,7 @@ async fn a_query_of_a_new_catalogue_does_not_inherit_old_state() {
     client.expect(CITIES, json!([["Ulm", 100]])).await;
     server.shutdown().await;
     cluster.delete("_headwater-sql-default__catalog").await;
-    until(0, async || cluster.topics("_catalog").await.len()).await;
+    until_equal(0, async || cluster.topics("_catalog").await.len()).await;
     let (_server, client) = cluster.server("a", &settings).await;
     assert_eq!(client.create(&script).await, id);
     client.expect(CITIES, json!([["Ulm", 1]])).await;

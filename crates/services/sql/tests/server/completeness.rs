@@ -7,6 +7,7 @@ use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, CreateTopics, DeleteRecords,
     NewTopic, PartitionKey,
 };
+use headwater_harness::wait::until_equal;
 use headwater_http::{HttpSettings, Server, Service};
 use headwater_producer::Record;
 use serde_json::json;
@@ -81,7 +82,7 @@ async fn a_query_on_a_table_that_has_lost_rows_says_so_before_it_deletes_results
         cluster.admin().alter_configs(AlterConfigs { resources, validate_only: false }).await;
     assert!(altered.values().all(Result::is_ok));
     let reset = format!("RESET QUERY {id};");
-    until(true, async || client.post("/ksql", &reset).await.0 == 200).await;
+    until_equal(true, async || client.post("/ksql", &reset).await.0 == 200).await;
     assert!(status(&client, &id).await.contains("unless it has done so since"));
 }
 
@@ -140,5 +141,5 @@ async fn a_delete_without_a_tombstone_gives_a_warning_and_infinity_does_not() {
     assert_eq!(status(&client, &id).await, "[]");
     write(&cluster, "y", deleted).await;
     write(&cluster, "z", deleted).await;
-    until(true, async || status(&client, &id).await.contains("keeps deleted rows")).await;
+    until_equal(true, async || status(&client, &id).await.contains("keeps deleted rows")).await;
 }

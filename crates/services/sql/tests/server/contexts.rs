@@ -1,6 +1,7 @@
 //! The subject of a topic gives the context of its ids, and the rules for its writers.
 
 use crate::support::*;
+use headwater_harness::wait::until_equal;
 use headwater_producer::Record;
 use headwater_registry_client::{Config, Definition, Deleted, RegistryClient, SchemaType};
 use serde_json::json;
@@ -89,5 +90,5 @@ async fn a_running_query_stops_at_a_new_rule() {
         let answer = client.run(&format!("EXPLAIN {id};")).await;
         answer["queryDescription"]["queryErrors"].to_string().contains("the rule hide")
     };
-    until(true, has_failed).await;
+    until_equal(true, has_failed).await;
 }

@@ -5,6 +5,7 @@ use headwater_client::admin::{
     AlterGroupOffsets, CreateTopics, DeleteGroups, GroupOffsets, GroupState, ListGroupOffsets,
     ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
+use headwater_harness::wait::until_equal;
 use serde_json::json;
 
 /// Starts `per_city` with one order. Gives its id when the catalogue has noted its progress.
@@ -23,7 +24,7 @@ async fn count_one_order(client: &Client) -> String {
 /// Waits until the query's group has no member, and gives its name and its offsets.
 async fn stopped_group(cluster: &Cluster) -> (String, GroupOffsets) {
     let (admin, mut groups) = (cluster.admin(), Vec::new());
-    until(1, async || {
+    until_equal(1, async || {
         let listed = admin.list_groups(vec![GroupState::Empty], Vec::new()).await.unwrap();
         groups = listed.into_values().flat_map(Result::unwrap).map(|it| it.group).collect();
         groups.len()
@@ -73,10 +74,10 @@ async fn a_server_commits_the_offsets_of_a_paused_query_again() {
     };
     let end = end_of_commits().await;
     // A server renews at its start. On a busy machine it may give up, and another one tries.
-    until(true, async || {
+    until_equal(true, async || {
         let (server, client) = cluster.server("a", &[]).await;
         client.await_state(&id, "PAUSED", "").await;
-        let is_renewed = until(true, async || end_of_commits().await > end);
+        let is_renewed = until_equal(true, async || end_of_commits().await > end);
         let outcome = tokio::time::timeout(PATIENCE / 10, is_renewed).await;
         server.shutdown().await;
         outcome.is_ok()

@@ -3,6 +3,7 @@
 use crate::support::*;
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{DeleteRecords, ListTransactions, PartitionKey};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Record, TransactionalProducer};
 use serde_json::{Value as Json, json};
 use std::time::UNIX_EPOCH;
@@ -60,18 +61,18 @@ async fn a_query_accounts_for_each_row_also_over_a_pause() {
     let order =
         |ms, city| format!("INSERT INTO orders (ROWTIME, id, city) VALUES ({ms}, 1, {city});");
     client.run(&(order(now, "'Ulm'") + &order(now - 60_000, "'Ulm'") + &order(now, "NULL"))).await;
-    until(json!([now]), async || progress(&client, &id, &["watermark"]).await).await;
+    until_equal(json!([now]), async || progress(&client, &id, &["watermark"]).await).await;
     cluster.write(Record::to("orders").value("no JSON")).await;
     let counts = async || progress(&client, &id, &["rowsIn", "rowsOut", "late", "skipped"]).await;
-    until(json!([4, 1, 1, 2]), counts).await;
+    until_equal(json!([4, 1, 1, 2]), counts).await;
 
     client.run(&format!("PAUSE {id};")).await;
-    until(None, async || metric(&client, "query_lag").await).await;
+    until_equal(None, async || metric(&client, "query_lag").await).await;
     client.run(&order(now, "NULL").repeat(5)).await;
-    until(true, async || progress(&client, &id, &["lag"]).await[0].as_u64() >= Some(5)).await;
+    until_equal(true, async || progress(&client, &id, &["lag"]).await[0].as_u64() >= Some(5)).await;
     client.run(&format!("RESUME {id};")).await;
-    until(json!([9, 1, 1, 7]), counts).await;
-    until(Some(0.0), async || metric(&client, "query_lag").await).await;
+    until_equal(json!([9, 1, 1, 7]), counts).await;
+    until_equal(Some(0.0), async || metric(&client, "query_lag").await).await;
     let late = format!("query_late_rows_total{{query=\"{id}\"}}");
     assert_eq!(metric(&client, &late).await, Some(1.0));
     assert_eq!(metric(&client, "query_watermark_seconds").await, Some(now as f64 / 1e3));
@@ -89,7 +90,7 @@ async fn rows_that_retention_deletes_during_a_pause_are_counted() {
     client.order(&["Ulm"]).await;
     client.expect(TOTAL, json!([[1]])).await;
     client.run(&format!("PAUSE {id};")).await;
-    until(None, async || metric(&client, "query_lag").await).await;
+    until_equal(None, async || metric(&client, "query_lag").await).await;
     client.order(&CITIES).await;
     let before = [(PartitionKey::new("orders", 0), None)].into();
     let deleted =
@@ -98,7 +99,7 @@ async fn rows_that_retention_deletes_during_a_pause_are_counted() {
     client.order(&["Ulm"]).await;
     client.run(&format!("RESUME {id};")).await;
     client.expect(TOTAL, json!([[2]])).await;
-    until(Some(8.0), async || metric(&client, "query_missed_rows_total").await).await;
+    until_equal(Some(8.0), async || metric(&client, "query_missed_rows_total").await).await;
 }
 
 #[tokio::test]
@@ -114,10 +115,10 @@ async fn a_query_names_the_partition_that_holds_it_back() {
     transaction.send(order(3)).await.unwrap().await.unwrap();
     cluster.write(order(0)).await;
     let page = async || client.send("GET", "/metrics", String::new()).await.1;
-    until(true, async || page().await.contains(r#"partition="orders-3"} 1"#)).await;
+    until_equal(true, async || page().await.contains(r#"partition="orders-3"} 1"#)).await;
     transaction.commit().await.unwrap();
     client.expect(TOTAL, json!([[2]])).await;
-    until(None, async || metric(&client, "query_waiting").await).await;
+    until_equal(None, async || metric(&client, "query_waiting").await).await;
 }
 
 #[tokio::test]
@@ -138,7 +139,7 @@ async fn each_operator_counts_the_rows_that_it_cannot_use() {
         let id =
             client.create(&format!("SET 'auto.offset.reset'='earliest'; CREATE {query};")).await;
         let counts = async || (query, progress(&client, &id, &["rowsIn", "skipped"]).await);
-        until((query, json!([3, skipped])), counts).await;
+        until_equal((query, json!([3, skipped])), counts).await;
     }
     // ksqlDB's Java client expects one sink for each persistent query.
     let table = client.run("DESCRIBE last;").await;
@@ -161,7 +162,7 @@ async fn share_a_table(a: &Client, b: &Client) -> usize {
     a.run(&format!("{ORDERS} {PER_CITY}")).await;
     let mut count = 0;
     for client in [a, b] {
-        until(true, async || {
+        until_equal(true, async || {
             a.order(&CITIES).await;
             count += CITIES.len();
             metric(client, "query_rows_out").await > Some(0.0)
@@ -187,14 +188,14 @@ async fn fail_over(protocol: &str) {
     let sum = async || {
         b.run("LIST QUERIES EXTENDED;").await["queryDescriptions"][0]["progress"]["rowsIn"].take()
     };
-    until(json!(count), sum).await;
-    until(Some(1.0), async || metric(&b, "reachable_peers").await).await;
+    until_equal(json!(count), sum).await;
+    until_equal(Some(1.0), async || metric(&b, "reachable_peers").await).await;
     let admin = cluster.admin();
     let open = async || {
         let call = ListTransactions { states: vec!["Ongoing".into()], ..Default::default() };
         admin.list_transactions(call).await.unwrap().into_values().flat_map(Result::unwrap).count()
     };
-    until(2, async || {
+    until_equal(2, async || {
         b.order(&CITIES).await;
         count += CITIES.len();
         open().await
@@ -204,7 +205,7 @@ async fn fail_over(protocol: &str) {
     drop(first);
     b.order(&CITIES).await;
     b.expect(TOTAL, json!([[count + CITIES.len()]])).await;
-    until(0, open).await;
+    until_equal(0, open).await;
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use axum::{Extension, Router};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::Security;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
+use headwater_harness::wait::until_equal;
 use headwater_http::testing::{check_routes, route_users};
 use headwater_http::{Authorizer, HttpSettings, Need, Principal, Route, Server, Service};
 use headwater_producer::Record;
@@ -67,7 +68,7 @@ async fn revoke(cluster: &Cluster, topic: &str) {
 
 /// Waits until the server has the ACL that a statement needs, and runs it.
 async fn run_once_permitted(client: &Client, sql: &str) {
-    until(200, async || client.post("/ksql", sql).await.0).await;
+    until_equal(200, async || client.post("/ksql", sql).await.0).await;
 }
 
 async fn names(client: &Client, list: &str, member: &str) -> Json {
@@ -208,13 +209,13 @@ async fn a_caller_sees_and_changes_only_what_the_acls_allow() {
     cluster.write(Record::to("borrowed").value(&borrowed)).await;
     grant(&cluster, &[bob_may(Operation::Read, "borrowed")]).await;
     let print = async || bob.post("/query", "PRINT borrowed FROM BEGINNING LIMIT 1;").await;
-    until(200, async || print().await.0).await;
+    until_equal(200, async || print().await.0).await;
     let text = print().await.1;
     assert!(text.contains("value: 0x00") && !text.contains("SALARY"), "{text}");
 
     let more = [bob_may(Operation::Write, "orders"), bob_may(Operation::Describe, "pay")];
     grant(&cluster, &more).await;
-    until(true, async || print().await.1.contains("SALARY")).await;
+    until_equal(true, async || print().await.1.contains("SALARY")).await;
     run_once_permitted(&bob, "DROP STREAM mine;").await;
     run_once_permitted(&bob, &by_id).await;
     bob.run(mine).await;
@@ -401,7 +402,7 @@ async fn other_servers_and_connect_see_the_original_caller() {
     grant(&cluster, &[bob_may(Operation::Read, "PER_CITY")]).await;
     let (cities, mut count) = (["a", "b", "c", "d", "e", "f", "g", "h"], 0);
     // A server that has written results owns a part of the table. With two owners, each server must ask another one.
-    until(true, async || {
+    until_equal(true, async || {
         ada.order(&cities).await;
         count += cities.len();
         let mut owners = 0;
@@ -421,7 +422,7 @@ async fn other_servers_and_connect_see_the_original_caller() {
                 bob.run(&format!("EXPLAIN {id};")).await["queryDescription"]["progress"]["rowsIn"]
                     .take()
             };
-            until(json!(count), rows_in).await;
+            until_equal(json!(count), rows_in).await;
             bob.refused("/query", "SELECT * FROM orders;", 403, DENIED).await;
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
+use headwater_harness::wait::until_equal;
 use headwater_producer::Record;
 use serde_json::json;
 
@@ -75,5 +76,5 @@ async fn a_dropped_topic_stays_deleted_after_an_insert() {
     client.run("DROP STREAM dropped DELETE TOPIC;").await;
     // A new topic makes the producer refresh the metadata of all its topics.
     client.run(&fill("later")).await;
-    until(0, async || cluster.topics("dropped").await.len()).await;
+    until_equal(0, async || cluster.topics("dropped").await.len()).await;
 }

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_client::internal::http::Call;
+use headwater_harness::wait::until_equal;
 use headwater_sql::Value;
 use serde_json::json;
 use std::time::UNIX_EPOCH;
@@ -48,7 +49,7 @@ async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
         async || (cluster.topics("PER_CITY").await.len(), state.read_dir().unwrap().count());
     assert_eq!(traces().await, (3, 1));
     client.run("DROP TABLE per_city DELETE TOPIC;").await;
-    until((0, 0), traces).await;
+    until_equal((0, 0), traces).await;
 }
 
 #[tokio::test]
@@ -66,7 +67,7 @@ async fn two_servers_share_a_table_and_agree_on_conflicting_statements() {
             _ => panic!("{one:?} {other:?}"),
         };
         for client in [&a, &b] {
-            until(json!(winner), async || {
+            until_equal(json!(winner), async || {
                 client.run("LIST TYPES;").await["types"][format!("T{round}")]["type"].take()
             })
             .await;
@@ -91,7 +92,7 @@ async fn two_servers_share_a_table_and_agree_on_conflicting_statements() {
             client.expect(all, counts(1)).await;
             answers().await > before + 1
         };
-        until(true, has_asked).await;
+        until_equal(true, has_asked).await;
         for city in cities {
             client
                 .expect(&format!("SELECT n FROM per_city WHERE city = '{city}';"), json!([[1]]))
@@ -172,9 +173,9 @@ async fn a_healthy_server_that_is_evicted_joins_again_and_counts_each_row_once()
             client.send("GET", path, String::new()).await.1
         };
         let reached = "headwater_sql_reachable_peers 1";
-        until(true, async || order_and_get(&b, "/metrics").await.contains(reached)).await;
+        until_equal(true, async || order_and_get(&b, "/metrics").await.contains(reached)).await;
         drop(probed);
-        until(false, async || order_and_get(&b, "/metrics").await.contains(reached)).await;
+        until_equal(false, async || order_and_get(&b, "/metrics").await.contains(reached)).await;
 
         let mut rows_out = async || {
             let text = order_and_get(&a, "/headwater/1/statistics").await;
@@ -183,7 +184,7 @@ async fn a_healthy_server_that_is_evicted_joins_again_and_counts_each_row_once()
         // The first commit may still precede the eviction.
         for _ in 0..3 {
             let before = rows_out().await;
-            until(true, async || rows_out().await > before).await;
+            until_equal(true, async || rows_out().await > before).await;
         }
         a.expect("SELECT SUM(n) FROM per_city;", json!([[count]])).await;
     }

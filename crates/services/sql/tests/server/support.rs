@@ -4,6 +4,7 @@ use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
+use headwater_harness::wait::until_equal;
 use headwater_http::testing::{OpenPost, basic};
 use headwater_producer::{Producer, Record};
 use headwater_sql::{SqlConfig, SqlServer};
@@ -67,7 +68,7 @@ impl Cluster {
     pub async fn server(&self, name: &str, more: &[(&str, &str)]) -> (SqlServer, Client) {
         // A shutdown gives up on a thread that waits for the registry, and that thread holds the folder's lock.
         if let Ok(state) = File::open(self.state(name)) {
-            until(true, async || state.try_lock().is_ok()).await;
+            until_equal(true, async || state.try_lock().is_ok()).await;
         }
         start(self.config(name, more)).await
     }
@@ -102,20 +103,6 @@ pub async fn start(config: SqlConfig) -> (SqlServer, Client) {
     let server = SqlServer::start(config).await.unwrap();
     let client = Client { url: server.url(), login: None, tls: None };
     (server, client)
-}
-
-/// Asks again until the answer is the expected one.
-pub async fn until<T: PartialEq + std::fmt::Debug>(expected: T, mut ask: impl AsyncFnMut() -> T) {
-    let (began, mut ticks) =
-        (std::time::Instant::now(), tokio::time::interval(Duration::from_millis(100)));
-    loop {
-        let found = ask().await;
-        if found == expected {
-            return;
-        }
-        assert!(began.elapsed() < PATIENCE, "{found:?} is not {expected:?}");
-        ticks.tick().await;
-    }
 }
 
 #[derive(Clone)]
@@ -180,11 +167,12 @@ impl Client {
     pub async fn expect(&self, sql: &str, rows: Json) {
         let ask = async || match self.post("/query-stream", sql).await {
             (200, text) => {
-                text.lines().skip(1).map(|it| serde_json::from_str::<Json>(it).unwrap()).collect()
+                let rows = text.lines().skip(1).map(|it| serde_json::from_str(it).unwrap());
+                Json::Array(rows.collect())
             }
             (_, text) => text.into(),
         };
-        until(rows, ask).await;
+        until_equal(rows, ask).await;
     }
 
     /// Waits until a query has this state, and a failure with this text.
@@ -195,7 +183,7 @@ impl Client {
                 query["state"] == state && query["queryErrors"].to_string().contains(reason);
             (!is_so).then(|| format!("{} {}", query["state"], query["queryErrors"]))
         };
-        until(None, ask).await;
+        until_equal(None, ask).await;
     }
 
     /// Starts a query, and gives the lines of its answer when it has begun.

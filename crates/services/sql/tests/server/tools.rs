@@ -1,6 +1,7 @@
 //! The requests of ksqlDB's shell, Java client and migration tool.
 
 use crate::support::*;
+use headwater_harness::wait::until_equal;
 use headwater_http::testing::OpenPost;
 use headwater_producer::Record;
 use serde_json::{Value as Json, json};
@@ -37,7 +38,7 @@ async fn tools_learn_about_the_service_and_its_settings() {
 
     let (_other, peer) = cluster.server("b", &[]).await;
     let address = &peer.url["http://".len()..];
-    until(json!(true), async || {
+    until_equal(json!(true), async || {
         get("/clusterStatus").await["clusterStatus"][address]["hostAlive"].clone()
     })
     .await;

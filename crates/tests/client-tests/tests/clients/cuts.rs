@@ -5,10 +5,11 @@ use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, P
 use headwater_client::{
     AdminClient, BackoffPolicy, Client, ClientConfig, Disposition, parse_bootstrap,
 };
-use headwater_client_tests::{Cluster, Cut, Cutting, await_topic, soon};
+use headwater_client_tests::{Cluster, Cut, Cutting, await_topic};
 use headwater_consumer::{
     Consumer, ConsumerConfig, GroupProtocol, OffsetReset, StartAt, TopicPartition,
 };
+use headwater_harness::wait::soon;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::Duration;

@@ -2,8 +2,10 @@
 
 use headwater_client::AdminClient;
 use headwater_client::admin::{CreateTopics, NewTopic};
-use headwater_client_tests::{Cluster, PATIENCE, await_topic, give_up_after, soon};
+use headwater_client_tests::{Cluster, await_topic, give_up_after};
 use headwater_consumer::Consumer;
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
 use headwater_producer::{
     BlockingProducer, ErrorCode, ProduceError, Producer, ProducerConfig, Record,
     TransactionalConfig, TransactionalProducer,

@@ -2,8 +2,9 @@
 //! order, and is read so by groups of both protocols.
 
 use headwater_client::{Client, ClientConfig, parse_bootstrap};
-use headwater_client_tests::{Cluster, Trickling, flow, soon};
+use headwater_client_tests::{Cluster, Trickling, flow};
 use headwater_consumer::{Consumer, ConsumerConfig, GroupProtocol, OffsetReset, StartAt};
+use headwater_harness::wait::soon;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ async fn trickle(cluster: &Cluster) {
         let value = number.to_string();
         drop(producer.send(Record::to("t").value(&value)).await.unwrap());
     }
-    producer.close(headwater_client_tests::PATIENCE).await.unwrap();
+    producer.close(headwater_harness::wait::PATIENCE).await.unwrap();
     let config = ConsumerConfig::new(&bootstrap).unwrap();
     let client = ClientConfig::new(parse_bootstrap(&bootstrap).unwrap());
     let client = Client::with_transport(client, Box::new(network));

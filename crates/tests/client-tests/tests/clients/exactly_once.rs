@@ -4,12 +4,14 @@ use crate::transactions::{
     OUTAGE_REQUESTS, impatient, offset_of, producer, read_until, set_version,
 };
 use headwater_broker::testing::{Api, ErrorCode};
-use headwater_client_tests::{Cluster, soon, until};
+use headwater_client_tests::Cluster;
 use headwater_consumer::{
     Batch, BlockingConsumer, Consumer, ConsumerConfig, GroupProtocol, OffsetReset, StartAt,
     TopicPartition,
 };
 use headwater_exactly_once::{ExactlyOnce, ExactlyOnceError, ProcessError, exactly_once};
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{
     BlockingTransactionalProducer, Producer, ProducerConfig, Record, Transaction,
 };

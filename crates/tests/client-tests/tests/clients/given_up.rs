@@ -3,8 +3,10 @@
 
 use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{AdminClient, Client, Destination, MetadataRequestFor};
-use headwater_client_tests::{Cluster, PATIENCE, give_up_after, soon};
+use headwater_client_tests::{Cluster, give_up_after};
 use headwater_consumer::{Consumer, ConsumerConfig, GroupProtocol, OffsetReset, TopicPartition};
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use std::time::Duration;

@@ -2,12 +2,15 @@
 //! no record is skipped or repeated silently.
 
 use headwater_broker::testing::TestBroker;
-use headwater_client_tests::{Cluster, Kafka, PATIENCE, give_up_after, soon, until};
+use headwater_client_tests::{Cluster, Kafka, give_up_after};
 use headwater_consumer::{
     CommittedOffset, Consumer, ConsumerConfig, ConsumerError, ConsumerHandle, Event, GroupProtocol,
     JobError, Meter, OffsetReset, Rebalance, RebalanceListener, Record, StartAt, TopicPartition,
     WorkOptions,
 };
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, ProducerConfig};
 use std::future::pending;
 use std::sync::{Arc, Mutex};

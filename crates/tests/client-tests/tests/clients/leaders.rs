@@ -1,7 +1,8 @@
 //! Partitions whose leaders move, on Apache Kafka with three nodes.
 
 use headwater_client::{Client, Destination, MetadataRequestFor};
-use headwater_client_tests::{Cluster, Kafka, flow, until};
+use headwater_client_tests::{Cluster, Kafka, flow};
+use headwater_harness::wait::until;
 use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };

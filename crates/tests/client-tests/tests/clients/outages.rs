@@ -4,8 +4,8 @@ use crate::three_nodes::{admin, create, producer, read, start, strike_leader, wr
 use headwater_broker::testing::{DiskState, ErrorCode, TestCluster};
 use headwater_client::BrokerId;
 use headwater_client::admin::{CreateTopics, NewTopic};
-use headwater_client_tests::until;
 use headwater_consumer::StartAt;
+use headwater_harness::wait::until;
 use std::time::Duration;
 
 /// A cluster whose only voter is node 1. Nodes 2 to 4 hold topic `t`, and node 2 leads it.

@@ -7,10 +7,12 @@ use headwater_client::AdminClient;
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, ConfigResourceKind,
 };
-use headwater_client_tests::{Cluster, Kafka, give_up_after, soon, until};
+use headwater_client_tests::{Cluster, Kafka, give_up_after};
 use headwater_consumer::{
     Acknowledgement, JobError, ShareConfig, ShareConsumer, ShareMeter, ShareRecord, Text,
 };
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::collections::BTreeSet;
 use std::sync::Arc;

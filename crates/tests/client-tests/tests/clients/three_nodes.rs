@@ -9,11 +9,13 @@ use headwater_client::admin::{
 use headwater_client::{
     AdminClient, BrokerId, ClientConfig, Destination, Disposition, Operation, parse_bootstrap,
 };
-use headwater_client_tests::{Cluster, flow, soon, until};
+use headwater_client_tests::{Cluster, flow};
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerHandle, GroupProtocol, OffsetReset, RebalanceListener,
     StartAt, TopicPartition,
 };
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Acks, Codec, Producer, ProducerConfig, Record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -4,8 +4,10 @@ use crate::cuts::{AT_ONCE, cut_everywhere};
 use headwater_broker::testing::{Api, TestBroker};
 use headwater_client::AdminClient;
 use headwater_client::admin::{UpdateFeatures, UpgradeType};
-use headwater_client_tests::{Cluster, give_up_after, soon, until};
+use headwater_client_tests::{Cluster, give_up_after};
 use headwater_consumer::{Consumer, ConsumerConfig, StartAt, TopicPartition};
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{
     ConfigError, ErrorCode, GroupMember, PartitionKey, ProduceError, ProducerConfig, Record,
     Transaction, TransactionalConfig, TransactionalProducer,

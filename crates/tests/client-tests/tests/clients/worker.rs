@@ -4,11 +4,14 @@ use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
 use headwater_client::environment::wall_time;
 use headwater_client::{AdminClient, Client};
-use headwater_client_tests::{Cluster, Gate, Kafka, PATIENCE, await_topic, soon, until};
+use headwater_client_tests::{Cluster, Gate, Kafka, await_topic};
 use headwater_consumer::{
     CommittedOffset, Consumer, ConsumerConfig, ConsumerError, GroupProtocol, JobError, Meter,
     OffsetReset, Rebalance, Record, TopicPartition, WorkOptions,
 };
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, ProducerConfig};
 use std::future::pending;
 use std::sync::{Arc, LazyLock, Mutex};

@@ -9,6 +9,7 @@ use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
 use headwater_client::internal::http::Call;
 use headwater_connect::{Json, RunningWorker, json};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record, TransactionalProducer};
 
 const SOURCE: &str = "connector.class=Database topic.creation.default.partitions=3
@@ -241,7 +242,7 @@ async fn doubts_and_limits_are_reported() {
     let status = async || call(&worker, "POST /connectors/c/verify", json!({"wait_ms": 0})).await.0;
     assert_eq!(status().await, 429);
     drop(callers);
-    until(status, 200).await;
+    until_equal(200, status).await;
 
     let unknown = verify(&worker, "c", json!({"tables": ["z"]})).await;
     assert_eq!(unknown["error"], "the connector captures no table z");

@@ -1,7 +1,8 @@
 //! A query with windows reads the sink of another query, which works through a backlog.
 
 use super::start_ms;
-use crate::support::{Cluster, until};
+use crate::support::Cluster;
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, Record};
 use serde_json::json;
 
@@ -37,7 +38,7 @@ async fn count_behind(key_column: &str, statement: &str) {
         assert_eq!(progress["late"].as_u64().unwrap_or(0), 0);
         json!([progress["rowsIn"], progress["lag"]])
     };
-    until(json!([ROWS, 0]), progress).await;
+    until_equal(json!([ROWS, 0]), progress).await;
     client.expect("SELECT SUM(n) FROM counts;", json!([[ROWS]])).await;
 }
 
@@ -96,11 +97,12 @@ async fn a_join_waits_for_the_query_that_writes_its_table() {
         .await;
     // The paused query must have stopped before the name comes.
     let page = async || client.send("GET", "/metrics", String::new()).await.1;
-    until(false, async || page().await.contains(&format!("query_lag{{query=\"{id}\"}}"))).await;
+    until_equal(false, async || page().await.contains(&format!("query_lag{{query=\"{id}\"}}")))
+        .await;
     client.run(&format!("INSERT INTO names (ROWTIME, id, name) VALUES ({start}, 1, 'Ada');")).await;
     client.run("INSERT INTO orders VALUES (1, 1);").await;
     let waiting = format!("query_waiting{{query=\"{join}\",partition=\"NEWEST-");
-    until(true, async || page().await.contains(&waiting)).await;
+    until_equal(true, async || page().await.contains(&waiting)).await;
     client.run(&format!("RESUME {id};")).await;
     client.expect("SELECT * FROM named;", json!([[1, "Ada"]])).await;
 }

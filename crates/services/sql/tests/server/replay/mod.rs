@@ -12,8 +12,9 @@ mod topology;
 
 use self::case::{Case, Kind, Random};
 use self::topics::Topics;
-use crate::support::{Cluster, until};
+use crate::support::Cluster;
 use headwater_client::environment;
+use headwater_harness::wait::until_equal;
 use headwater_streams::StreamsConfig;
 use headwater_types::SplitMix64;
 use std::collections::BTreeMap;
@@ -52,12 +53,12 @@ async fn two_real_servers_read_a_backlog_and_one_takes_over() {
     a.run(&(left + &right)).await;
     topics.write(backlog).await;
     a.run(&format!("SET 'auto.offset.reset'='earliest'; {query}")).await;
-    until(BTreeMap::new(), async || topics.differences(backlog).await).await;
+    until_equal(BTreeMap::new(), async || topics.differences(backlog).await).await;
     first.shutdown().await;
     for row in live {
         topics.write(&[*row]).await;
     }
-    until(BTreeMap::new(), async || topics.differences(&rows).await).await;
+    until_equal(BTreeMap::new(), async || topics.differences(&rows).await).await;
 }
 
 /// The start of the last full hour. The broker deletes much older records, and rejects much newer ones.

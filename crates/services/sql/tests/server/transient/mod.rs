@@ -3,6 +3,7 @@
 mod push;
 
 use crate::support::*;
+use headwater_harness::wait::until_equal;
 use serde_json::{Value as Json, json};
 
 #[tokio::test]
@@ -23,7 +24,7 @@ async fn push_queries_are_bounded_and_end_by_limit_request_or_departure() {
     assert_eq!(client.send("POST", "/close-query", close).await.0, 200);
     assert_eq!(counts.line().await, None);
     drop(waiting);
-    until(json!([]), async || client.run("LIST QUERIES;").await["queries"].take()).await;
+    until_equal(json!([]), async || client.run("LIST QUERIES;").await["queries"].take()).await;
 
     let request = json!({
         "ksql": "SELECT city FROM orders WHERE city = '${city}' EMIT CHANGES LIMIT 1;",
@@ -88,7 +89,7 @@ async fn a_repeated_lookup_follows_its_variables_and_its_table() {
     client.run(&format!("SET 'auto.offset.reset'='earliest'; {table}")).await;
     client.expect(lookup, json!([[3, 1]])).await;
     client.run(&table.replace("AS n", "AS n, AS_VALUE(id) AS more")).await;
-    until(true, async || client.post("/query-stream", lookup).await.1.contains("MORE")).await;
+    until_equal(true, async || client.post("/query-stream", lookup).await.1.contains("MORE")).await;
 }
 
 #[tokio::test]
@@ -162,5 +163,5 @@ async fn inserts_stop_at_a_bad_row_and_errors_name_their_statement() {
     for (path, part) in [("/status/stream/ORDERS/create", "SUCCESS"), ("/info", "KsqlServerInfo")] {
         assert!(client.send("GET", path, String::new()).await.1.contains(part), "{path}");
     }
-    until(200, async || client.send("GET", "/healthcheck", String::new()).await.0).await;
+    until_equal(200, async || client.send("GET", "/healthcheck", String::new()).await.0).await;
 }

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, Record, TransactionalProducer};
 use serde_json::{Value as Json, json};
 
@@ -20,7 +21,7 @@ fn order(partition: i32, time: i64) -> Record<'static> {
 
 async fn await_metric(client: &Client, line: &str) {
     let page = async || client.send("GET", "/metrics", String::new()).await.1;
-    until(true, async || page().await.lines().any(|it| it == line)).await;
+    until_equal(true, async || page().await.lines().any(|it| it == line)).await;
 }
 
 #[tokio::test]

@@ -12,7 +12,9 @@ use headwater_client::{
     ApiKey, Connection, ConnectionConfig, ErrorCode, Operation as _, Request, TcpTransport,
     parse_bootstrap,
 };
-use headwater_client_tests::{Kafka, PATIENCE, until};
+use headwater_client_tests::Kafka;
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::until;
 use headwater_protocol::extension::mirror::action;
 use headwater_protocol::extension::tier;
 use headwater_protocol::header::encode_response;

@@ -4,7 +4,7 @@ use super::{Case, HIDDEN, ask, case, errors, succeed};
 use headwater_client::acl::Operation::*;
 use headwater_client::acl::{Resource, ResourceType};
 use headwater_client::{Connection, ErrorCode, ProducerId, Str, Uuid};
-use headwater_client_tests::until;
+use headwater_harness::wait::until;
 use headwater_protocol::messages::*;
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
 use headwater_protocol::wire::Records;

@@ -9,8 +9,11 @@ use headwater_client::{
     AdminError, BlockingAdminClient, CallError, Connection, Disposition, ErrorCode, OAuthToken,
     Security, parse_bootstrap,
 };
-use headwater_client_tests::{Kafka, PATIENCE, soon, until};
+use headwater_client_tests::Kafka;
 use headwater_consumer::{BlockingConsumer, Consumer, ConsumerError};
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{
     BlockingProducer, BlockingTransactionalProducer, Producer, Record, TransactionalProducer,
 };

@@ -2,10 +2,13 @@
 
 use super::{configure, count, member, queue, read};
 use headwater_broker::testing::TestBroker;
-use headwater_client_tests::{Cluster, PATIENCE, soon, until};
+use headwater_client_tests::Cluster;
 use headwater_consumer::{
     Acknowledgement, ConsumerError, JobError, ShareConfig, ShareConsumer, ShareRecord,
 };
+use headwater_harness::wait::PATIENCE;
+use headwater_harness::wait::soon;
+use headwater_harness::wait::until;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::collections::BTreeSet;
 use std::future::pending;

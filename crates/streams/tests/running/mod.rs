@@ -1,6 +1,4 @@
 //! Applications on real and on simulated brokers. `STREAMS_LOG=1` shows their logs.
-#![cfg(test)]
-
 mod bad_input;
 mod copies;
 mod examples;

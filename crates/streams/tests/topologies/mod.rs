@@ -1,7 +1,5 @@
 //! Topologies without a broker: against Kafka Streams, across restarts, and with bad input.
 
-#![cfg(test)]
-
 mod bad_input;
 mod foreign;
 mod garbage;

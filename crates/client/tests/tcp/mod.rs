@@ -1,11 +1,6 @@
 //! Tests the tokio-based client over real TCP sockets.
 
-// Tests may panic on unexpected results.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
-
-mod fake;
-
-use fake::{api_versions, handler, serve};
+use crate::fake::{api_versions, handler, serve};
 use headwater_client::admin::DescribeCluster;
 use headwater_client::{Address, AdminClient, BlockingAdminClient, ClientConfig};
 use headwater_protocol::ApiKey;

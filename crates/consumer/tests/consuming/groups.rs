@@ -1,10 +1,6 @@
 //! Tests the classic and consumer group protocols against both Headwater and Apache Kafka.
 
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
-
-mod common;
-
-use common::{DisconnectingTransport, broker, client, create, numbers, read, soon, text, write};
+use crate::common::{DisconnectingTransport, broker, client, create, numbers, read, text, write};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_client::Client;
 use headwater_client_tests::Kafka;
@@ -12,6 +8,7 @@ use headwater_consumer::{
     Assignor, Consumer, ConsumerConfig, ConsumerError, ConsumerHandle, GroupProtocol, OffsetReset,
     RebalanceListener, StartAt, TopicPartition,
 };
+use headwater_harness::wait::soon;
 use headwater_protocol::records::Codec;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
