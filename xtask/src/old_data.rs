@@ -1,7 +1,7 @@
 //! Writes the data that tests of later versions open: `bins/{cli,platform}/tests/old-data/format-N.tar.gz`.
 //!
-//! Run it with the binaries of a release, once, when a release changes what it writes. The archives are
-//! committed and never written again.
+//! Run it with the binaries of a release, once, when a release changes what it writes. The source must be that release's
+//! too, because some scenarios write with its libraries. The archives are committed and never written again.
 //!
 //! The first holds the log directories of three nodes as a clean stop has left them
 //! (`clean/1` to `clean/3`) and as `kill -9` has (`killed`). Beside each lies what the cluster answered before

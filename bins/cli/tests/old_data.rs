@@ -224,10 +224,20 @@ fn format_5_is_whole_after_a_kill() {
     open_cluster(5, "killed");
 }
 
+#[test]
+fn format_6_is_whole_after_a_clean_stop() {
+    open_cluster(6, "clean");
+}
+
+#[test]
+fn format_6_is_whole_after_a_kill() {
+    open_cluster(6, "killed");
+}
+
 /// A kill leaves the segments whole, so the tests above would pass without a replay. A power cut does not.
 #[test]
 fn the_journal_of_each_format_restores_its_segments() {
-    for format in 1..=5 {
+    for format in 1..=6 {
         let node = if format == 1 { "killed" } else { "killed/1" };
         let (folder, _) = unpack(format, "killed");
         let data = folder.path().join(node);

@@ -75,7 +75,7 @@ fn expect_move(node: &Node) {
 }
 
 /// The replicas of a topic's partitions, sorted.
-fn replicas(node: &Node, topic: &str) -> [String; 2] {
+pub fn replicas(node: &Node, topic: &str) -> [String; 2] {
     let report = node.json(&format!("topic describe {topic}"));
     let mut replicas = [0, 1].map(|n| report["topics"][0]["partitions"][n]["replicas"].to_string());
     replicas.sort();

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// The archives that have the scenarios.
-const FORMATS: [u32; 2] = [4, 5];
+const FORMATS: [u32; 3] = [4, 5, 6];
 
 /// Only a failing test waits for this long.
 pub const PATIENCE: Duration = Duration::from_secs(120);
@@ -80,8 +80,18 @@ impl Node {
 
     /// Starts this version on a log directory from an archive.
     pub fn upgraded(directory: &Path, settings: &[(&str, &str)]) -> Self {
+        Self::upgraded_after(directory, settings, |_| {})
+    }
+
+    /// The same, but first calls `prepare` with the broker's address.
+    pub fn upgraded_after(
+        directory: &Path,
+        settings: &[(&str, &str)],
+        prepare: impl FnOnce(&str),
+    ) -> Self {
         let mut broker = TestBroker::start_with(SETTINGS);
         broker.lose_disk();
+        prepare(broker.bootstrap());
         std::fs::rename(directory, broker.log_dir()).unwrap();
         settings.iter().for_each(|(name, value)| broker.set(name, value));
         broker.advance(TEN_YEARS);
@@ -131,10 +141,16 @@ impl Node {
     /// Repeats a command until it succeeds with the expected output.
     #[track_caller]
     pub fn wait_for(&self, line: &str, is_expected: impl Fn(&str) -> bool) {
+        self.wait_until(line, |code, out| code == 0 && is_expected(out));
+    }
+
+    /// Repeats a command until its exit code and its output are the expected ones.
+    #[track_caller]
+    pub fn wait_until(&self, line: &str, is_expected: impl Fn(i32, &str) -> bool) {
         let began = Instant::now();
         loop {
             let (code, out, errors) = self.run(line, "");
-            if code == 0 && is_expected(&out) {
+            if is_expected(code, &out) {
                 return;
             }
             assert!(began.elapsed() < PATIENCE, "{line}: {out}{errors}");

@@ -1,6 +1,7 @@
 //! The records of the topic `clicks` are only in the bucket, which is a directory. One of them is aborted.
 
 use super::support::{Node, PORTS, archives};
+use serde_json::{Value, json};
 use std::path::Path;
 
 const WRITTEN: &str = "0=a,1=b,4=c,";
@@ -39,9 +40,25 @@ fn has_segment(directory: &Path, base: u64) -> bool {
     directory.join(format!("tier/clicks-0/{base:020}.log")).exists()
 }
 
-fn expect_local_start(node: &Node, offset: u64) {
+pub fn expect_local_start(node: &Node, offset: u64) {
     let field = format!("\"local_start\": {offset},");
     node.wait_for("tier status clicks -o json", |status| status.contains(&field));
+}
+
+/// Starts this version as the owner of a bucket.
+///
+/// From format 6 on, the bucket names the owner's address and disks, and an upgrade keeps both. A test cannot, so it
+/// gives the heartbeat the new address and no disks.
+pub fn upgraded_owner(directory: &Path, bucket: &Path) -> Node {
+    let (url, file) = (format!("file://{}", bucket.display()), bucket.join("heartbeat.json"));
+    Node::upgraded_after(directory, &settings(&url), |address| {
+        if file.exists() {
+            let mut heartbeat: Value = std::fs::read_to_string(&file).unwrap().parse().unwrap();
+            heartbeat["brokers"][0]["address"] = json!(address);
+            heartbeat["brokers"][0]["disks"] = json!([]);
+            std::fs::write(&file, heartbeat.to_string()).unwrap();
+        }
+    })
 }
 
 /// Reads the old objects, and adds a segment to their manifest.
@@ -61,7 +78,7 @@ fn a_tiered_topic_continues_with_its_bucket() {
         let directory = archive.path().join("tier");
         let has_segment = |base| has_segment(archive.path(), base);
         assert!(!(0..5).any(has_segment) && has_segment(5));
-        read_and_upload(Node::upgraded(&directory, &settings(&bucket_url(archive.path()))));
+        read_and_upload(upgraded_owner(&directory, &archive.path().join("tier-bucket")));
     }
 }
 
