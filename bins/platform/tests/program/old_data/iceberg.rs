@@ -154,11 +154,17 @@ fn columns(metadata: &Value) -> BTreeMap<String, (Value, Value)> {
     found
 }
 
+/// Runs an action of the connector of `orders`. Returns its report, or else the whole response.
+pub fn report(worker: &str, action: &str, options: &Value) -> Result<Value, String> {
+    let request = format!("POST /connectors/iceberg-orders/{action}");
+    let (_, text) = ask(worker, &request, "", &options.to_string());
+    let last: Value = text.lines().last().unwrap().parse().unwrap();
+    last.get("report").cloned().ok_or(text)
+}
+
 /// Verifies the table of `orders`. Returns its count of rows, and the offsets in its gaps.
 pub fn verify(worker: &str) -> Result<(Value, Vec<i64>), String> {
-    let (_, text) = ask(worker, "POST /connectors/iceberg-orders/verify-table", "", "{}");
-    let last: Value = text.lines().last().unwrap().parse().unwrap();
-    let report = last.get("report").ok_or(text)?;
+    let report = report(worker, "verify-table", &json!({}))?;
     assert_eq!(report["damaged"], json!([]));
     let range = |gap: &Value| gap["start"].as_i64().unwrap()..gap["end"].as_i64().unwrap();
     let mut offsets = Vec::from_iter(report["gaps"].as_array().unwrap().iter().flat_map(range));

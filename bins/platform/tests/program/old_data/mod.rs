@@ -6,7 +6,11 @@
 //!
 //! The ignored tests need the platform's default features, and the tools of `xtask/interop/install`.
 
+mod cdc_views;
 mod files;
+// It builds on `warehouse`.
+#[cfg(all(target_os = "linux", feature = "iceberg"))]
+mod gaps;
 mod generator;
 pub mod iceberg;
 mod jdbc;
@@ -21,6 +25,7 @@ mod sources;
 mod sql;
 mod sql_defaults;
 pub mod support;
+mod views;
 // It needs the connector, and a `/tmp` that is no symbolic link.
 #[cfg(all(target_os = "linux", feature = "iceberg"))]
 mod warehouse;
@@ -40,6 +45,7 @@ mod each_scenario_starts_from_nothing {
     }
 
     scenarios! {
+        cdc_views: cdc_views::write,
         distributed: files::write_distributed,
         generator: generator::write,
         iceberg: iceberg::write,
@@ -54,10 +60,12 @@ mod each_scenario_starts_from_nothing {
         sql: sql::write,
         sql_defaults: sql_defaults::write,
         standalone: files::write_standalone,
+        views: views::write,
     }
 
     #[cfg(all(target_os = "linux", feature = "iceberg"))]
     scenarios! {
+        gaps: gaps::write,
         warehouse: warehouse::write,
     }
 }

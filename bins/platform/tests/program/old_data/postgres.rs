@@ -3,7 +3,7 @@
 use super::support::*;
 use crate::support::Running;
 use headwater_connector::testing::Server;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::process::CommandExt;
@@ -17,18 +17,8 @@ const WAL_SEGMENT_BYTES: i64 = 16 << 20;
 pub async fn write(platform: &Platform) {
     let server = new_database(None);
     insert(&server, 0);
-    let end = psql(
-        &server,
-        "SELECT max(lsn) FROM pg_logical_slot_peek_binary_changes('debezium', NULL, NULL, \
-         'proto_version', '1', 'publication_names', 'dbz_publication')",
-    );
+    let end = last_change(&server);
     let mut running = start(platform, &server, "no_data");
-    let source = json!({
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        "database.hostname": "127.0.0.1", "database.port": "${env:PORT}", "database.dbname": "postgres",
-        "database.user": "postgres", "database.password": PASSWORD,
-        "topic.prefix": "shop", "table.include.list": "public.orders", "snapshot.mode": "${env:SNAPSHOT_MODE}",
-    });
     // The copy has no key, so a repeated record becomes a second row.
     let sink = json!({
         "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
@@ -37,15 +27,11 @@ pub async fn write(platform: &Platform) {
         "topics": "shop.public.orders", "insert.mode": "insert", "exactly.once": "required",
     });
     psql(&server, "CREATE TABLE shop_public_orders (id bigint)");
-    call(&running.connect(), "PUT /connectors/source/config", source);
+    call(&running.connect(), "PUT /connectors/source/config", source());
     call(&running.connect(), "PUT /connectors/sink/config", sink);
-    let is_confirmed =
-        format!("SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots", end.trim());
-    until(true, async || psql(&server, &is_confirmed) == "t\n").await;
+    await_confirmation(&server, &end).await;
     await_copy(running, &server, 0).await;
-    let slot = "SELECT json_build_array(system_identifier, confirmed_flush_lsn) \
-                FROM pg_control_system(), pg_replication_slots";
-    std::fs::write(platform.path("slot.json"), psql(&server, slot)).unwrap();
+    save_slot(platform, &server);
 
     let tables = ["--table=shop_public_orders", "--table=headwater_sink_offsets"];
     let dump = output(client("pg_dump", &server).args(["--inserts", "--no-owner"]).args(tables));
@@ -60,16 +46,14 @@ pub async fn write(platform: &Platform) {
 async fn source_and_sink_continue_at_their_offsets() {
     for platform in Platform::upgraded("postgres") {
         // From format 4 on, the source checks the server's identity and the commits that the slot has not confirmed.
-        let slot = std::fs::read(platform.path("slot.json")).ok();
-        let (system, confirmed) =
-            slot.map(|it| serde_json::from_slice::<(i64, String)>(&it).unwrap()).unzip();
+        let (system, confirmed) = load_slot(&platform).unzip();
         let server = new_database(system);
         // A source without its offset would repeat these rows: from the slot in format 3, and later from a snapshot.
         insert_rows(&server, 0);
         psql(&server, &std::fs::read_to_string(platform.path("sink.sql")).unwrap());
         insert(&server, 1);
         if let Some(lsn) = confirmed {
-            psql(&server, &format!("SELECT pg_replication_slot_advance('debezium', '{lsn}')"));
+            advance_slot(&server, &lsn);
         } else {
             // From format 4 on, the sink would take this for a reset of its offsets.
             platform.delete_group_of("sink").await;
@@ -78,7 +62,47 @@ async fn source_and_sink_continue_at_their_offsets() {
     }
 }
 
-fn new_database(system_identifier: Option<i64>) -> Server {
+pub fn source() -> Value {
+    json!({
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "database.hostname": "127.0.0.1", "database.port": "${env:PORT}", "database.dbname": "postgres",
+        "database.user": "postgres", "database.password": PASSWORD,
+        "topic.prefix": "shop", "table.include.list": "public.orders", "snapshot.mode": "${env:SNAPSHOT_MODE}",
+    })
+}
+
+/// The position of the slot's last change. The source must not run.
+pub fn last_change(server: &Server) -> String {
+    psql(
+        server,
+        "SELECT max(lsn) FROM pg_logical_slot_peek_binary_changes('debezium', NULL, NULL, \
+         'proto_version', '1', 'publication_names', 'dbz_publication')",
+    )
+}
+
+pub async fn await_confirmation(server: &Server, end: &str) {
+    let is_confirmed =
+        format!("SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots", end.trim());
+    until(true, async || psql(server, &is_confirmed) == "t\n").await;
+}
+
+pub fn save_slot(platform: &Platform, server: &Server) {
+    let slot = "SELECT json_build_array(system_identifier, confirmed_flush_lsn) \
+                FROM pg_control_system(), pg_replication_slots";
+    std::fs::write(platform.path("slot.json"), psql(server, slot)).unwrap();
+}
+
+/// The identity of the release's server, and the position that its slot has confirmed.
+pub fn load_slot(platform: &Platform) -> Option<(i64, String)> {
+    let slot = std::fs::read(platform.path("slot.json")).ok()?;
+    Some(serde_json::from_slice(&slot).unwrap())
+}
+
+pub fn advance_slot(server: &Server, lsn: &str) {
+    psql(server, &format!("SELECT pg_replication_slot_advance('debezium', '{lsn}')"));
+}
+
+pub fn new_database(system_identifier: Option<i64>) -> Server {
     let server = Server::start("postgres", &SERVER_OPTIONS);
     if let Some(identifier) = system_identifier {
         set_system_identifier(&server, identifier);
@@ -102,7 +126,7 @@ fn set_system_identifier(server: &Server, identifier: i64) {
 }
 
 /// Inserts a round into a fixed WAL segment, so that an offset from one server has the same meaning on another.
-fn insert(server: &Server, round: i64) {
+pub fn insert(server: &Server, round: i64) {
     let start = (3 + round) * WAL_SEGMENT_BYTES;
     while psql(server, &format!("SELECT pg_current_wal_insert_lsn() < '0/{start:X}'")) == "t\n" {
         // PostgreSQL does not switch away from an empty segment.
@@ -111,13 +135,22 @@ fn insert(server: &Server, round: i64) {
     insert_rows(server, round);
 }
 
-fn insert_rows(server: &Server, round: i64) {
+pub fn insert_rows(server: &Server, round: i64) {
     let rows = Vec::from_iter(input(round).map(|n| format!("({n})")));
     psql(server, &format!("INSERT INTO orders VALUES {}", rows.join(",")));
 }
 
 fn start(platform: &Platform, server: &Server, snapshot_mode: &str) -> Running {
-    let options = format!("{CONNECT} --connect-set exactly.once.source.support=enabled");
+    start_with(platform, CONNECT, server, snapshot_mode)
+}
+
+pub fn start_with(
+    platform: &Platform,
+    options: &str,
+    server: &Server,
+    snapshot_mode: &str,
+) -> Running {
+    let options = format!("{options} --connect-set exactly.once.source.support=enabled");
     let variables = [("PORT", &*server.port().to_string()), ("SNAPSHOT_MODE", snapshot_mode)];
     Running::start(platform.command(&options).envs(variables))
 }

@@ -64,15 +64,20 @@ pub fn restored_records(log: &str) -> u64 {
     restored.reduce(|sum, count| sum + count).unwrap()
 }
 
-/// Changelogs and state files never get too old, and a busy machine aborts no transaction.
 pub fn start(platform: &Platform) -> Running {
-    platform.start(&format!(
-        "--without connect,rest,console --broker-listen 0 --registry-listen 0 --sql-listen 0 \
+    let others = "--without connect,rest,console --broker-listen 0 --registry-listen 0";
+    platform.start(&format!("{others} {}", server_options()))
+}
+
+/// Changelogs and state files never get too old, and a busy machine aborts no transaction.
+pub fn server_options() -> String {
+    format!(
+        "--sql-listen 0 \
          --sql-set ksql.streams.state.dir=state --sql-set ksql.streams.auto.offset.reset=earliest \
          --sql-set ksql.streams.topic.retention.ms=-1 \
          --sql-set ksql.streams.topic.delete.retention.ms={CENTURY_MS} \
          --sql-set ksql.streams.transaction.timeout.ms=120000"
-    ))
+    )
 }
 
 async fn run_round(running: &mut Running, round: i64) {

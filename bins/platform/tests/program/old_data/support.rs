@@ -14,7 +14,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 /// The archives in `tests/old-data`.
-const FORMATS: [u32; 3] = [3, 4, 5];
+const FORMATS: [u32; 4] = [3, 4, 5, 6];
 
 pub const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -46,12 +46,14 @@ pub fn input_through(round: i64) -> Range<i64> {
 pub struct Platform {
     program: OsString,
     directory: TempDir,
+    /// The archive that has filled the directory.
+    pub format: Option<u32>,
 }
 
 impl Platform {
     /// This version on an empty directory.
     pub fn empty() -> Self {
-        Platform { program: THIS_VERSION.into(), directory: TempDir::new().unwrap() }
+        Platform { program: THIS_VERSION.into(), directory: TempDir::new().unwrap(), format: None }
     }
 
     /// Runs `write` on an empty directory. `cargo xtask old-data` names the program, and a place for the result.
@@ -80,7 +82,7 @@ impl Platform {
             // `-m` gives the files the current time, because Streams deletes state files that look abandoned.
             let arguments = ["-xmzf", &archive, "--strip-components=1", scenario];
             output(Command::new("tar").args(arguments).current_dir(&directory));
-            Platform { program: THIS_VERSION.into(), directory }
+            Platform { program: THIS_VERSION.into(), directory, format: Some(format) }
         })
     }
 

@@ -1,6 +1,6 @@
 //! A topic's table in the built-in catalog, with dead letters. Every fourth record is not JSON.
 
-use super::iceberg::{assert_columns_continue, count_rows, verify};
+use super::iceberg::{assert_columns_continue, count_rows, report, verify};
 use super::support::*;
 use crate::support::{Running, ask};
 use headwater_consumer::AdminClient;
@@ -13,7 +13,9 @@ use std::fs::File;
 use std::process::Command;
 
 /// Iceberg's files contain absolute paths without links, so each run puts the warehouse here.
-const WAREHOUSE: &str = "/tmp/headwater-old-data-warehouse";
+pub const WAREHOUSE: &str = "/tmp/headwater-old-data-warehouse";
+/// From format 6 on, a table names its owner's address, and an upgrade keeps that. No other test may use this port.
+const BROKER_PORT: u16 = 24_798;
 const NAMESPACE: &str = "/iceberg/v1/namespaces/headwater";
 const READ_ROWS: &str = r#"
 import json, sys
@@ -26,9 +28,7 @@ print(json.dumps([[row["_kafka"]["offset"], row["id"], row["value"] and row["val
 pub async fn write(platform: &Platform) {
     let _lock = Lock::take();
     let mut running = start(platform);
-    let configs =
-        [("headwater.iceberg.mode", "value_json"), ("headwater.iceberg.target.lag.ms", "1000")];
-    create_topic(&running.broker(), "orders", &configs).await;
+    create_orders(&mut running).await;
     run_round(&mut running, 0).await;
     stop(running);
     output(Command::new("cp").args(["-a", WAREHOUSE]).arg(platform.path("warehouse")));
@@ -48,10 +48,12 @@ async fn another_reader_finds_each_record_once() {
     for platform in Platform::upgraded_since(5, "warehouse") {
         let _lock = Lock::take();
         let location = continue_and_replay(&platform).await;
+        // Rows have a generation from format 6 on.
+        let has_generation = |n| platform.format >= Some(6) || input(1).contains(&n);
         let mut python = Command::new(format!("{WORKSPACE}/target/interop/iceberg/bin/python3"));
         let rows = output(python.env_clear().args(["-c", READ_ROWS, &location]));
         let expected = input_through(1).map(|n| match is_json(n) {
-            true => json!([n, n, null, input(1).contains(&n).then_some(0)]),
+            true => json!([n, n, null, has_generation(n).then_some(0)]),
             false => json!([n, null, value(n), 0]),
         });
         assert_eq!(rows.parse::<Value>().unwrap(), Value::from_iter(expected));
@@ -70,7 +72,7 @@ async fn continue_and_replay(platform: &Platform) -> String {
 
     let worker = running.connect();
     assert_columns_continue(&old.parse().unwrap(), &load_table(&worker)["metadata"]);
-    // The earlier release has stored no gaps for its dead letters.
+    // Format 5 has no gaps for its dead letters.
     let (rows, dead_letters): (Vec<_>, Vec<_>) = input_through(1).partition(|n| is_json(*n));
     until(Ok((json!(rows.len()), dead_letters.clone())), async || verify(&worker)).await;
     assert_eq!(get(&worker, "/iceberg/v1/config")["defaults"]["headwater.namespace"], "headwater");
@@ -91,9 +93,17 @@ async fn continue_and_replay(platform: &Platform) -> String {
     table["metadata-location"].as_str().unwrap().to_owned()
 }
 
-fn start(platform: &Platform) -> Running {
+pub async fn create_orders(running: &mut Running) {
+    let configs =
+        [("headwater.iceberg.mode", "value_json"), ("headwater.iceberg.target.lag.ms", "1000")];
+    create_topic(&running.broker(), "orders", &configs).await;
+}
+
+/// The caller must hold the [`Lock`].
+pub fn start(platform: &Platform) -> Running {
+    let options = CONNECT.replace("--broker-listen 0", &format!("--broker-listen {BROKER_PORT}"));
     platform.start(&format!(
-        "{CONNECT} --connect-set iceberg.warehouse={WAREHOUSE} --connect-set iceberg.refresh.interval.ms=200"
+        "{options} --connect-set iceberg.warehouse={WAREHOUSE} --connect-set iceberg.refresh.interval.ms=200"
     ))
 }
 
@@ -122,7 +132,7 @@ async fn run_round(running: &mut Running, round: i64) {
     assert_eq!(found, Vec::from_iter(dead_letters.into_iter().map(value)));
 }
 
-fn load_table(worker: &str) -> Value {
+pub fn load_table(worker: &str) -> Value {
     ask(worker, &format!("GET {NAMESPACE}/tables/orders"), "", "").1.parse().unwrap()
 }
 
@@ -137,19 +147,17 @@ async fn set_mode(broker: &str, mode: &str) {
 
 /// Returns how many dead letters were written, were already in the table, and have failed.
 fn replay(worker: &str) -> Result<Value, String> {
-    let (_, text) = ask(worker, "POST /connectors/iceberg-orders/replay", "", "{}");
-    let last: Value = text.lines().last().unwrap().parse().unwrap();
-    let report = last.get("report").ok_or(text)?;
+    let report = report(worker, "replay", &json!({}))?;
     Ok(json!([report["written"], report["present"], report["failed"]]))
 }
 
-/// Reserves the warehouse's path against other tests and processes. The path is free at the start and at the end.
-struct Lock {
+/// Reserves the warehouse's path and the broker's port against other tests and processes. The path is free at the start and at the end.
+pub struct Lock {
     _directory: File,
 }
 
 impl Lock {
-    fn take() -> Self {
+    pub fn take() -> Self {
         // Unlike a file, a directory that another user has created can still be opened.
         let path = format!("{WAREHOUSE}.lock");
         std::fs::create_dir_all(&path).unwrap();
