@@ -267,7 +267,6 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
 pub fn initialize(cluster_id: String) -> InitializeCluster {
     let levels = [
         (version::FEATURE, version::SUPPORTED.max_level),
-        // Start at level 1, because brokers of earlier releases could not register in a cluster with a higher level.
         (version::SHARE_FEATURE, 1),
         (features::TRANSACTION_VERSION, features::TRANSACTION_LEVELS.max_level),
     ];

@@ -3,6 +3,8 @@
 use super::Core;
 use headwater_metadata::decide::RaiseStatus;
 use headwater_metadata::image::MemberImage;
+use headwater_metadata::version;
+use raft::eraftpb::ConfChangeType;
 use std::time::Duration;
 
 impl<T> Core<T> {
@@ -26,6 +28,20 @@ impl<T> Core<T> {
         // Report nothing at the moment of the election, because the nodes have not introduced themselves yet.
         if let Some(proposed) = self.proposed.as_mut().filter(|_| !elapsed.is_zero()) {
             proposed.raise_status = Some(status);
+        }
+    }
+
+    /// Proposes to put this release's newest level into this node's member record. A node that has left its quorum's
+    /// settings behind needs that, because it never introduces itself, and its old record would block each raise.
+    pub(crate) fn update_own_member(&mut self) {
+        let version_max = version::SUPPORTED.max_level;
+        let own = self.committed.members().find(|member| member.raft_id == self.options.raft_id);
+        if let Some(own) = own
+            && own.version_max != version_max
+        {
+            let member = MemberImage { version_max, ..own.clone() };
+            // Ignore a failed proposal, because the caller repeats it.
+            let _ = self.set_member(ConfChangeType::AddNode, &member);
         }
     }
 

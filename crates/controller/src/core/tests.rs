@@ -742,3 +742,37 @@ fn the_raise_outlasts_a_restart_and_waits_again_after_an_older_release() {
     node.work();
     assert_eq!(level_after(&mut node, 1), SUPPORTED.max_level);
 }
+
+#[test]
+fn the_old_member_record_of_a_standalone_node_does_not_block_the_raise() {
+    use headwater_metadata::config::TableRules;
+    use headwater_metadata::image::{MemberImage, Vote};
+    use headwater_metadata::version::SUPPORTED;
+    let policy = Policy {
+        configs: Arc::new(TableRules::default()),
+        features: vec![(VERSION_FEATURE.into(), SUPPORTED)],
+        raises_version: true,
+        ..Policy::free()
+    };
+    let mut node = Node::new(CoreOptions { policy, ..options(1, &[1]) });
+    node.work();
+    let member = MemberImage {
+        node: BrokerId(1),
+        raft_id: 1,
+        directory: Uuid([1; 16]),
+        endpoint: None,
+        is_broker: true,
+        vote: Vote::Wanted,
+        version_max: SUPPORTED.max_level - 1,
+    };
+    node.core.set_member(raft::eraftpb::ConfChangeType::AddNode, &member).unwrap();
+    let is_raised_after_a_day = |node: &mut Node| {
+        node.work();
+        node.core.advance_raise(Duration::from_secs(24 * 3_600));
+        node.work();
+        node.core.committed().feature_level(VERSION_FEATURE) == SUPPORTED.max_level
+    };
+    assert!(!is_raised_after_a_day(&mut node));
+    node.core.update_own_member();
+    assert!(is_raised_after_a_day(&mut node));
+}

@@ -398,6 +398,7 @@ impl<T> Driver<T> {
 
     /// Counts time towards the automatic raise of `headwater.version`, for a driver that gets no ticks.
     pub fn advance_raise(&mut self, elapsed: Duration) {
+        self.core.update_own_member();
         self.core.advance_raise(elapsed);
     }
 

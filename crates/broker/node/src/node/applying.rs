@@ -8,7 +8,7 @@ use crate::settings::{layers, topic_config};
 use crate::storage::log_dir::BrokerLogDir;
 use crate::storage::placement::PartitionCounts;
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::image::{ConfigResourceKind, Delta, Image, TopicImage};
+use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Delta, Image, TopicImage};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_types::{DirectoryId, TopicPartition};
 use rpds::RedBlackTreeMapSync;
@@ -215,5 +215,8 @@ impl Node {
 }
 
 fn broker_configs_changed(delta: &Delta) -> bool {
-    delta.configs.iter().any(|resource| resource.kind == ConfigResourceKind::Broker)
+    delta.configs.iter().any(|resource| {
+        resource.kind == ConfigResourceKind::Broker
+            && *resource != ConfigResource::controller_state()
+    })
 }
