@@ -7,7 +7,9 @@ use crate::options::{Format, Global};
 use crate::output::{Table, print};
 use crate::time::span;
 use clap::{Args, Subcommand};
-use headwater_client::admin::{ConfigResource, DescribeConfigs, UpdateFeatures, UpgradeType};
+use headwater_client::admin::{
+    ConfigResource, ConfigSource, DescribeConfigs, UpdateFeatures, UpgradeType,
+};
 use headwater_client::{AdminClient, BrokerVersions};
 use headwater_metadata::version::{FEATURE, RAISE_DELAY};
 use serde::Serialize;
@@ -146,26 +148,44 @@ async fn raise_note(admin: &AdminClient, features: &[Feature]) -> Option<String>
     if level >= newest {
         return None;
     }
-    let state = match raise_delay_ms(admin).await.map(u64::try_from) {
-        Some(Ok(delay_ms)) => format!(
+    let delays = raise_delays(admin).await.unwrap_or_default();
+    let mut holds = delays.iter().filter(|(delay_ms, _)| *delay_ms < 0).peekable();
+    let is_held_somewhere = holds.peek().is_some();
+    let state = if holds.any(|(_, source)| *source != ConfigSource::StaticBroker) {
+        format!("{RAISE_DELAY} holds {FEATURE} at {level}.")
+    } else if is_held_somewhere {
+        format!(
+            "{RAISE_DELAY} in a node's file holds {FEATURE} at {level} only while that node is the active controller.\n\
+             `headwater config alter --cluster --set {RAISE_DELAY}=-1` holds it on all nodes."
+        )
+    } else if let Some(delay_ms) = delays.iter().map(|(delay_ms, _)| delay_ms.unsigned_abs()).max()
+    {
+        format!(
             "{FEATURE} rises to {newest} by itself, once all nodes have run this release for {}.",
             span(delay_ms / 1_000)
-        ),
-        Some(Err(_)) => format!("{RAISE_DELAY} holds {FEATURE} at {level}."),
-        None => format!("{FEATURE} is below its newest level."),
+        )
+    } else {
+        format!("{FEATURE} is below its newest level.")
     };
     Some(format!(
         "{state}\n`headwater feature set {FEATURE}={newest}` raises it now, which rules out a downgrade."
     ))
 }
 
-/// The setting of one broker, if that broker knows it and the caller may read it.
-async fn raise_delay_ms(admin: &AdminClient) -> Option<i64> {
-    let broker = admin.describe_cluster(Default::default()).await.ok()?.brokers.first()?.id;
-    let resources = [(ConfigResource::broker(broker), Some(vec![RAISE_DELAY.to_owned()]))].into();
-    let call = DescribeConfigs { resources, ..Default::default() };
-    let configs = admin.describe_configs(call).await.into_values().next()?.ok()?;
-    configs.first()?.value.as_deref()?.trim().parse().ok()
+/// The setting in milliseconds and its source, of each broker that knows it and lets the caller read it.
+async fn raise_delays(admin: &AdminClient) -> Option<Vec<(i64, ConfigSource)>> {
+    let brokers = admin.describe_cluster(Default::default()).await.ok()?.brokers;
+    let names = || Some(vec![RAISE_DELAY.to_owned()]);
+    let resources = brokers.iter().map(|it| (ConfigResource::broker(it.id), names())).collect();
+    let described =
+        admin.describe_configs(DescribeConfigs { resources, ..Default::default() }).await;
+    let mut delays = Vec::new();
+    for entry in described.into_values().flatten().flatten() {
+        if let Some(Ok(delay_ms)) = entry.value.as_deref().map(|text| text.trim().parse()) {
+            delays.push((delay_ms, entry.source));
+        }
+    }
+    Some(delays)
 }
 
 fn parse_level(text: &str) -> Result<(String, i16), &'static str> {

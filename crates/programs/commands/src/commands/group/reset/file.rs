@@ -80,13 +80,25 @@ fn parse(rows: &[Entry<Vec<String>>], group: &str) -> Result<BTreeMap<PartitionK
 
 /// The rows with content. Each has trimmed cells, without the empty ones at its end.
 fn rows(text: &str) -> Result<Vec<Entry<Vec<String>>>, Fault> {
-    let (mut reader, mut rows) = (Reader::new(text.as_bytes(), None, text.len())?, Vec::new());
+    // A group's name may have more of `|` than its line has commas.
+    let delimiter =
+        if text.contains([';', '\t']) || !text.contains(',') { None } else { Some(b',') };
+    let (mut reader, mut rows) = (Reader::new(text.as_bytes(), delimiter, text.len())?, Vec::new());
     while let Some(row) = reader.next()? {
-        let mut content: Vec<_> = row.content.iter().map(|cell| cell.trim().to_owned()).collect();
+        let mut content: Vec<_> = row.content.iter().map(|cell| trim(cell).to_owned()).collect();
         while content.pop_if(|cell| cell.is_empty()).is_some() {}
         rows.push(Entry { content, ..row });
     }
     Ok(rows)
+}
+
+/// The CSV reader keeps the quotes of a cell that begins with a space, as in `a, "b"`.
+fn trim(cell: &str) -> &str {
+    let trimmed = cell.trim();
+    match trimmed.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(quoted) if cell.starts_with(' ') => quoted,
+        _ => trimmed,
+    }
 }
 
 /// One line; the group where it names one.
@@ -137,6 +149,13 @@ mod tests {
         write(&path, &plan).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "a,0,7\nb,11,0\n");
         assert_eq!(read(&path, "g").unwrap(), plan);
+    }
+
+    #[test]
+    fn pipes_in_a_group_and_spaces_before_quotes_change_nothing() {
+        let plan = Ok([(PartitionKey::new("orders", 0), 5)].into());
+        assert_eq!(parse("a|b|c|d|e,orders,0,5", "a|b|c|d|e"), plan);
+        assert_eq!(parse(r#"g, "orders", 0, 5"#, "g"), plan);
     }
 
     #[test]
