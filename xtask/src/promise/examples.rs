@@ -159,15 +159,12 @@ mod tests {
         pub fn check() -> Result<(), std::fmt::Error> { Ok(()) }";
 
     const RELEASE: [(&str, &str); 5] = [
+        ("a.md", "```rust,no_run\n# use kafka::Producer;\nProducer.close();\n```\n```sh\nls\n```"),
         (
-            "docs/a.md",
-            "```rust,no_run\n# use kafka::Producer;\nProducer.close();\n```\n```sh\nls\n```",
-        ),
-        (
-            "docs/b.md",
+            "b.md",
             "```rs\nuse kafka::limit;\n```\n```rs\n#[test] fn a() { let _: u32 = limit(); }\n```",
         ),
-        ("docs/contributing/c.md", "```rust\nnot for users\n```"),
+        ("docs/contributing/testing.md", "```rust\nnot for users\n```"),
         ("crates/producer/examples/d.rs", "fn main() { kafka::Options { acks: 1 }; }"),
         ("crates/sql/src/lib.rs", "//! ```\n//! kafka::check()?;\n//! ```\n//! Text.\nmod absent;"),
     ];
@@ -194,7 +191,7 @@ mod tests {
         assert_eq!(broken("Producer", "Writer"), ["Producer"]);
         assert_eq!(broken("close", "shutdown"), ["close"]);
         assert_eq!(broken("acks: i16", "acks: i16, pub linger: u64"), ["linger"]);
-        assert_eq!(broken("u32", "u64"), ["docs/b.md"]);
+        assert_eq!(broken("u32", "u64"), ["b.md"]);
         assert_eq!(broken("pub fn check", "fn check"), ["check"]);
     }
 

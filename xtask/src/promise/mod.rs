@@ -16,12 +16,16 @@ use std::process::Command;
 const RELEASE: &str = "0.1.4";
 const RELEASE_COMMIT: &str = "25ec8faf";
 
+/// The heading under which the upgrade notes name the differences.
+const BREAKS: &str = "#### Removed or changed";
+
 const HELP: &str = "\
 cargo xtask promise
 
 Type-checks the Rust examples of the last release's docs against today's crates, and looks for each
 flag, setting, route, metric, finding and function of its reference pages in today's. A difference
-passes only if the upgrade notes in CHANGELOG.md name it in backticks. It needs the git history.
+passes only if the upgrade notes in CHANGELOG.md name it in backticks, under the heading
+\"Removed or changed\". It needs the git history.
 ";
 
 /// Something that the release documented, and that no longer works.
@@ -57,7 +61,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     ensure!(
         unnamed.is_empty(),
-        "{} differences from {RELEASE}. Undo each, or name it in CHANGELOG.md under \"Upgrade notes from {RELEASE}\"",
+        "{} differences from {RELEASE}. Undo each, or name it in CHANGELOG.md under \"Upgrade notes from {RELEASE}\" and \"{BREAKS}\"",
         unnamed.len()
     );
     println!("  {total} differences from {RELEASE}, all in the upgrade notes");
@@ -72,16 +76,16 @@ fn unpack_release(root: &Path, directory: &Path) -> Result<()> {
     Ok(tar::Archive::new(archive).unpack(directory)?)
 }
 
-/// The differences that the upgrade notes from the release do not name.
+/// The differences that the upgrade notes from the release do not name. Only their section [`BREAKS`] counts, because
+/// the other steps mention many commands and types that still exist.
 fn unnamed(mut differences: Vec<Difference>, changelog: &str) -> Vec<Difference> {
     let heading = format!("### Upgrade notes from {RELEASE}");
     let notes = changelog.lines().skip_while(|line| *line != heading).skip(1);
     let notes = notes.take_while(|line| !line.starts_with("## ") && !line.starts_with("### "));
-    let mut names = BTreeSet::new();
-    for span in notes.flat_map(code_spans) {
-        // `Producer::close()` names `close`, and `acks=1` names `acks`.
-        names.extend(span.split([' ', ':', '=', '(']).chain([span]));
-    }
+    let breaks = notes.skip_while(|line| *line != BREAKS).skip(1);
+    let spans = breaks.take_while(|line| !line.starts_with('#')).flat_map(code_spans);
+    // `Producer::close` names `close`.
+    let names: BTreeSet<_> = spans.filter_map(|span| span.rsplit("::").next()).collect();
     differences.retain(|difference| !names.contains(difference.name.as_str()));
     differences
 }
@@ -96,16 +100,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_name_in_the_upgrade_notes_of_this_release_counts() {
+    fn only_a_whole_name_among_the_breaks_of_this_release_counts() {
         let changelog = format!(
-            "## Next\n`feature`\n### Upgrade notes from {RELEASE}\nUse `Producer::close()`, not plain.\n\
-             #### Settings\n`acks=1`, `GET /a` and `log.dirs`\n## {RELEASE}\n### Upgrade notes from 0.1.0\n`older`"
+            "## Next\n### Upgrade notes from {RELEASE}\n`step`\n{BREAKS}\n\
+             `Producer::close`, `GET /a`, `sql -f`, `log.dirs` and plain.\n#### Other\n`other`\n\
+             ## {RELEASE}\n### Upgrade notes from 0.1.0\n{BREAKS}\n`older`"
         );
-        let names = ["close", "acks", "GET /a", "feature", "plain", "log.dir", "GET /b", "older"];
-        let differences =
-            names.map(|name| Difference { name: name.to_owned(), description: String::new() });
-        let left = unnamed(differences.into(), &changelog);
-        let left: Vec<_> = left.iter().map(|difference| &difference.name).collect();
-        assert_eq!(left, ["feature", "plain", "log.dir", "GET /b", "older"]);
+        let named = ["close", "GET /a", "sql -f", "log.dirs"];
+        let others = ["step", "plain", "log.dir", "sql", "consume -f", "other", "older"];
+        let difference =
+            |name: &&str| Difference { name: (*name).to_owned(), description: String::new() };
+        let all = named.iter().chain(&others).map(difference).collect();
+        assert_eq!(unnamed(all, &changelog), others.iter().map(difference).collect::<Vec<_>>());
     }
 }

@@ -11,12 +11,14 @@ use std::path::Path;
 #[derive(Clone, Copy)]
 enum Scope {
     Page,
-    /// The heading names the entry's command, connector or service.
+    /// The heading names the entry's connector or service.
     Section,
+    /// The heading is a command. It is an entry too, and a part of its flags' names.
+    Command,
 }
 
 const PAGES: [(&str, Scope); 8] = [
-    ("commands.md", Scope::Section),
+    ("commands.md", Scope::Command),
     ("configuration.md", Scope::Page),
     ("connect-settings.md", Scope::Section),
     ("findings.md", Scope::Page),
@@ -37,9 +39,13 @@ pub fn differences(release: &Path, today: &Path) -> Result<Vec<Difference>> {
         let (old, new) = (read(release)?, read(today)?);
         let old = entries(&old, scope);
         ensure!(!old.is_empty(), "the release's {page} has no table of entries");
-        for (section, name) in old.difference(&entries(&new, scope)) {
+        for (section, entry) in old.difference(&entries(&new, scope)) {
+            let name = match scope {
+                Scope::Command => format!("{section} {entry}").trim_end().to_owned(),
+                Scope::Page | Scope::Section => (*entry).to_owned(),
+            };
             let description = format!("docs/reference/{page} no longer has it. {section}");
-            differences.push(Difference { name: (*name).to_owned(), description });
+            differences.push(Difference { name, description });
         }
     }
     Ok(differences)
@@ -49,8 +55,11 @@ pub fn differences(release: &Path, today: &Path) -> Result<Vec<Difference>> {
 fn entries(page: &str, scope: Scope) -> BTreeSet<(&str, &str)> {
     let (mut entries, mut section) = (BTreeSet::new(), "");
     for line in page.lines() {
-        if line.starts_with("##") && matches!(scope, Scope::Section) {
+        if line.starts_with("##") && !matches!(scope, Scope::Page) {
             section = line.trim_start_matches(['#', ' ']);
+            if matches!(scope, Scope::Command) {
+                entries.insert((section, ""));
+            }
         }
         let Some((cell, rest)) = line.strip_prefix("| ").and_then(|row| row.split_once(" | "))
         else {
@@ -81,6 +90,7 @@ mod tests {
 ### topic create
 | `<TOPIC>...` | names |
 | `-p, --partitions <COUNT>` | see `--other` |
+### topic list
 ### topic alter
 | `--partitions <COUNT>` | more |
 | `GET /a` | a route |
@@ -105,8 +115,12 @@ mod tests {
 
     #[test]
     fn a_planted_break_is_found() {
-        assert_eq!(missing("commands.md", "-p, ", ""), ["-p"]);
-        assert_eq!(missing("commands.md", "--partitions", "--count"), ["--partitions"]);
+        assert_eq!(missing("commands.md", "-p, ", ""), ["topic create -p"]);
+        assert_eq!(
+            missing("commands.md", "--partitions", "--count"),
+            ["topic create --partitions"]
+        );
+        assert_eq!(missing("commands.md", "topic list", "topic ls"), ["topic list"]);
         assert_eq!(missing("permissions.md", "GET /a", "POST /a"), ["GET /a"]);
         assert_eq!(missing("configuration.md", "linger.ms", "linger"), ["linger.ms"]);
         assert_eq!(missing("configuration.md", "works", "refused"), ["linger.ms"]);

@@ -16,11 +16,20 @@ const FLOORS: [&[&str]; 9] = [
     &["tests"],
 ];
 
-/// The folders that hold the broker's state.
-const SERVER: [&str; 4] = ["broker", "controller", "group", "replication"];
+/// The folders that hold or run the broker's state.
+const SERVER: [&str; 5] = ["broker", "controller", "group", "replication", "simulation"];
 
-/// The folders whose crates are ordinary Kafka clients. Only a feature for tests may give them a part of the [`SERVER`].
-const CLIENTS: [&str; 5] = ["connectors", "exactly-once", "service-common", "services", "streams"];
+/// The folders whose crates are ordinary Kafka clients, and use no part of the [`SERVER`].
+const CLIENTS: [&str; 8] = [
+    "connectors",
+    "consumer",
+    "exactly-once",
+    "producer",
+    "registry-client",
+    "service-common",
+    "services",
+    "streams",
+];
 
 /// It plans the moves of a drain for `headwater-operations`, and holds no state.
 const PLANNER: &str = "headwater-balancer";
@@ -130,9 +139,11 @@ fn ban(package: &Package, dependency: &Dependency, used: &Package) -> Option<&'s
     if from != to && floor(used) >= floor(package) {
         return Some("a folder uses only lower floors");
     }
-    let is_for_tests = dependency.optional && package.features.iter().any(|it| it == "testing");
+    let is_for_tests = dependency.optional && package.name == "headwater-registry";
     if CLIENTS.contains(&from) && SERVER.contains(&to) && used.name != PLANNER && !is_for_tests {
-        return Some("a client uses the broker only behind the feature `testing`");
+        return Some(
+            "it is a client, and only the registry's feature `testing` may use the broker",
+        );
     }
     None
 }
@@ -169,9 +180,7 @@ mod tests {
             "bins/cli",
         ];
         let name = |folder: &str| format!("headwater-{}", folder.rsplit('/').next().unwrap());
-        let mut own = folders.map(|folder| sample_package(&name(folder), folder));
-        own[7].features.push("testing".to_owned());
-        own.into()
+        folders.map(|folder| sample_package(&name(folder), folder)).into()
     }
 
     fn with(name: &str, kind: Kind, optional: bool, dependency: &str) -> Vec<Finding> {
