@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use headwater_log::{
-    AppendOptions, Disk, DiskTask, Fate, FolderError, FolderOptions, Log, LogConfig, LogFolder,
+    AppendOptions, Disk, DiskTask, Fate, Log, LogConfig, LogDir, LogDirError, LogDirOptions,
     LogIdentity, MemoryDisk, OpenError, OpenMode, Origin, PartitionCheckpoint, ReadError,
     ReadLimit, ReadSlice, SyncPlan, read_whole,
 };
@@ -185,23 +185,23 @@ fn look(disk: &MemoryDisk, start: u8) -> Found {
         Err(error) => return Found { logs: Err(error) },
     };
     let opened = identities().into_iter().map(|identity| {
-        let name = identity.folder_name();
+        let name = identity.dir_name();
         (name, open(&folder, identity).map(|log| sight(&log)))
     });
     Found { logs: Ok(opened.collect()) }
 }
 
-fn open_folder(disk: &MemoryDisk, start: u8) -> Result<LogFolder, &'static str> {
-    match LogFolder::open(Arc::new(disk.clone()), Path::new(ROOT), options(start)) {
+fn open_folder(disk: &MemoryDisk, start: u8) -> Result<LogDir, &'static str> {
+    match LogDir::open(Arc::new(disk.clone()), Path::new(ROOT), options(start)) {
         Ok(folder) => Ok(folder),
-        Err(FolderError::Foreign { .. }) => Err("foreign"),
+        Err(LogDirError::Foreign { .. }) => Err("foreign"),
         // A file that is too long to be what it is named.
-        Err(FolderError::Disk(_)) => Err("disk"),
+        Err(LogDirError::Disk(_)) => Err("disk"),
         Err(error) => panic!("{error}"),
     }
 }
 
-fn open(folder: &LogFolder, identity: LogIdentity) -> Result<Log, &'static str> {
+fn open(folder: &LogDir, identity: LogIdentity) -> Result<Log, &'static str> {
     match folder.open_log(identity, config(), NOW_MS) {
         Ok(log) => Ok(log),
         Err(OpenError::Damaged { .. }) => Err("damaged"),
@@ -277,7 +277,7 @@ fn append(disk: &MemoryDisk, before: &Found) {
     {
         let folder = open_folder(disk, 3).expect("it was opened before");
         for identity in identities() {
-            let name = identity.folder_name();
+            let name = identity.dir_name();
             let Some(Ok(_)) = logs.get(&name) else { continue };
             let mut log = open(&folder, identity).expect("it was opened before");
             let batch = vec![batch(BatchOptions::default(), 2)];
@@ -322,7 +322,7 @@ fn folder(left: Left) -> &'static Files {
 /// A folder with two logs, which hold what each kind of file is made of.
 fn made(left: Left) -> Files {
     let disk = MemoryDisk::new();
-    let folder = LogFolder::open(Arc::new(disk.clone()), Path::new(ROOT), options(0));
+    let folder = LogDir::open(Arc::new(disk.clone()), Path::new(ROOT), options(0));
     let folder = folder.expect("a new folder");
     let [mut orders, mut other] = identities()
         .map(|identity| folder.open_log(identity, config(), NOW_MS).expect("a new log"));
@@ -392,7 +392,7 @@ fn batch(options: BatchOptions, records: i64) -> ValidBatch {
     builder.finish().expect("a batch")
 }
 
-fn sync(folder: &LogFolder, logs: &mut [&mut Log]) {
+fn sync(folder: &LogDir, logs: &mut [&mut Log]) {
     loop {
         let mut begun: Vec<(usize, SyncPlan)> = Vec::new();
         for (at, log) in logs.iter_mut().enumerate() {
@@ -444,10 +444,10 @@ fn identities() -> [LogIdentity; 2] {
 }
 
 /// Each start draws another id, as a broker does. The journal tells its frames from older ones by it.
-fn options(start: u8) -> FolderOptions {
-    FolderOptions {
+fn options(start: u8) -> LogDirOptions {
+    LogDirOptions {
         journal_bytes: JOURNAL_BYTES,
-        ..FolderOptions::new(BrokerId(1), Some("cluster".to_owned()), Uuid([3 + start; 16]))
+        ..LogDirOptions::new(BrokerId(1), Some("cluster".to_owned()), Uuid([3 + start; 16]))
     }
 }
 

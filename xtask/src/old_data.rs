@@ -7,7 +7,7 @@
 //! (`clean/1` to `clean/3`) and as `kill -9` has (`killed`). Beside each lies what the cluster answered before
 //! it ended (`clean.json`, `killed.json`). The test `old_data` of `headwater-cli` opens the folders
 //! and asks the same questions. Format 1 knows no clusters, so its archive has one node. From format 4 on, it also has
-//! the directories of the scenarios in `bins/cli/tests/old_data`.
+//! the directories of the scenarios in `bins/cli/tests/cli/old_data/scenarios`.
 //!
 //! The second exists from format 3 on. It has a directory for each scenario in `bins/platform/tests/program/old_data`.
 
@@ -103,8 +103,9 @@ fn write_cluster(format: &str, broker: &Path, cli: &Path) -> Result<()> {
         let text = serde_json::to_string_pretty(&answers)? + "\n";
         std::fs::write(out.path().join(format!("{ending}.json")), text)?;
     }
-    let mut test = commands::cargo(&["test", "--workspace", "--test", "old_data", "--"])?;
-    test.arg("scenarios::each_scenario_starts_from_nothing").env("OLD_DATA_OUT", out.path());
+    let mut test = commands::cargo(&["test", "--workspace", "--test", "cli", "--"])?;
+    test.arg("old_data::scenarios::each_scenario_starts_from_nothing")
+        .env("OLD_DATA_OUT", out.path());
     test.env("OLD_DATA_BROKER", std::path::absolute(broker)?);
     run_tests(test.env("OLD_DATA_CLI", std::path::absolute(cli)?))?;
     pack(out.path(), "cli", format)

@@ -22,7 +22,7 @@ use headwater_types::{BrokerId, EndOffset, ErrorCode, Offset};
 use std::time::Duration;
 
 async fn start() -> (Broker, AdminClient) {
-    crate::child::raise_open_files_limit();
+    headwater_harness::child::raise_open_files_limit();
     let broker = Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap();
     let config = ClientConfig::new(parse_bootstrap(&broker.bootstrap()).unwrap());
     (broker, AdminClient::new(config))

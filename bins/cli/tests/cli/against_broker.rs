@@ -3,9 +3,10 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::{RUN_TIME_MAX, TimeLimited, pause_between_polls, raise_open_files_limit};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_client::Destination;
+use headwater_harness::child::{RUN_TIME_MAX, TimeLimited, raise_open_files_limit};
+use headwater_harness::wait::block_until;
 use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
@@ -15,7 +16,6 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 struct Cluster {
     broker: Broker,
@@ -505,11 +505,7 @@ async fn lag_counts_no_markers_and_no_deleted_records() {
     };
     cluster.json("group reset-offsets g --topic paid --to-offset 1 --execute");
     // The coordinator writes the last marker after it has answered.
-    let began = Instant::now();
-    while row()["end"] != 8 {
-        assert!(began.elapsed() < Duration::from_secs(120), "{}", row());
-        pause_between_polls();
-    }
+    block_until(|| if row()["end"] != 8 { Err(format!("{}", row())) } else { Ok(()) });
     assert_eq!((&row()["lag"], &row()["lag_is_estimate"]), (&json!(2), &json!(false)));
     assert!(metric("kafka_consumergroup_lag") >= 2);
     cluster.json("group reset-offsets g --topic paid --to-offset 3 --execute");

@@ -9,8 +9,8 @@ mod monitoring;
 mod remedies;
 mod start_remedies;
 
-use crate::child::{RUN_TIME_MAX, TimeLimited, raise_open_files_limit};
 use headwater_broker::testing::TestCluster;
+use headwater_harness::child::{RUN_TIME_MAX, TimeLimited, raise_open_files_limit};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::process::{Command, Output, Stdio};

@@ -3,7 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used)]
 
-use crate::child::TimeLimited;
+use headwater_harness::child::TimeLimited;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};

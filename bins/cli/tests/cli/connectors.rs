@@ -3,13 +3,10 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used)]
 
-use crate::child::{TimeLimited, pause_between_polls};
 use headwater_connect::{Properties, Worker, WorkerConfig};
+use headwater_harness::child::TimeLimited;
+use headwater_harness::wait::block_until;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-/// Only a failing test waits for this long.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connector_lives_from_its_file_to_its_deletion() {
@@ -72,15 +69,14 @@ async fn a_connector_lives_from_its_file_to_its_deletion() {
         ("delete a/ö", 0, "deleted"),
         ("describe a/ö", 1, "not found"),
     ] {
-        let began = Instant::now();
-        loop {
+        block_until(|| {
             let said = run(line.trim_start_matches('~'));
             if said.0 == code && said.1.contains(expected) {
-                break;
+                return Ok(());
             }
-            assert!(line.starts_with('~') && began.elapsed() < PATIENCE, "{line}: {said:?}");
-            pause_between_polls();
-        }
+            assert!(line.starts_with('~'), "{line}: {said:?}");
+            Err(format!("{line}: {said:?}"))
+        });
     }
     worker.shutdown().await;
 }

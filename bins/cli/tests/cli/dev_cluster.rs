@@ -3,10 +3,11 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::{Process, TimeLimited, pause_between_polls};
+use headwater_harness::child::{Process, TimeLimited};
+use headwater_harness::ports::first_free;
+use headwater_harness::wait::block_until;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -21,14 +22,9 @@ pub(crate) fn free_port() -> u16 {
     // the highest one, 4,000 above it, out of the ephemeral range.
     static SEARCHES: AtomicU16 = AtomicU16::new(0);
     let own = 20 * SEARCHES.fetch_add(1, Ordering::Relaxed);
-    let mut at = FIRST_PORT + u16::try_from(std::process::id() % 500).unwrap() + own;
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let all_free =
-        |at: u16| (0..3).all(|n| (0..=4).all(|thousands| is_free(at + n + 1000 * thousands)));
-    while !all_free(at) {
-        at += 3;
-    }
-    at
+    let first = FIRST_PORT + u16::try_from(std::process::id() % 500).unwrap() + own;
+    let offsets: Vec<_> = (0..3).flat_map(|n| (0..=4).map(move |it| n + 1000 * it)).collect();
+    first_free((first..u16::MAX).step_by(3), &offsets).unwrap()
 }
 
 fn headwater(arguments: &str) -> Command {
@@ -67,10 +63,10 @@ impl Cluster {
         let mut process = command.stdout(writer).start();
         let address = format!("127.0.0.1:{port}");
         let mut list = headwater(&format!("topic list -b {address}"));
-        while !list.stderr(Stdio::null()).start().wait().success() {
+        block_until(|| {
             assert!(process.is_running(), "the cluster has ended");
-            pause_between_polls();
-        }
+            list.stderr(Stdio::null()).start().wait().success()
+        });
         Self { process, address, pids: Vec::new() }
     }
 

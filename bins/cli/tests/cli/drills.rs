@@ -2,20 +2,17 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use crate::child::{Process, TimeLimited, pause_between_polls};
 use crate::desk::Desk;
 use crate::dev_cluster::free_port;
 use headwater_broker::testing::{TestBroker, TestCluster};
+use headwater_harness::child::{Process, TimeLimited};
+use headwater_harness::wait::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
-
-/// Only a failing test waits for this long.
-const PATIENCE: Duration = Duration::from_secs(180);
 
 const TIERED: &str = "--config remote.storage.enable=true --config local.retention.bytes=0";
 
@@ -34,15 +31,13 @@ fn settings(desk: &Desk) -> Vec<(&'static str, String)> {
 }
 
 fn until(desk: &Desk, line: &str, holds: impl Fn(&str) -> bool) {
-    let began = Instant::now();
-    loop {
+    block_until(|| {
         let (_, text, errors) = desk.run(line, "");
         if holds(&text) {
-            return;
+            return Ok(());
         }
-        assert!(began.elapsed() < PATIENCE, "{line}: {text}{errors}");
-        pause_between_polls();
-    }
+        Err(format!("{line}: {text}{errors}"))
+    });
 }
 
 /// Writes the record with this offset, and waits until only the store has it.

@@ -3,9 +3,10 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::{TimeLimited, raise_open_files_limit, reset_sighup_for_children};
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
+use headwater_harness::child::{TimeLimited, raise_open_files_limit, reset_sighup_for_children};
+use headwater_harness::wait::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -152,15 +153,13 @@ async fn a_member_whose_terminal_closes_commits_what_it_showed() {
     let shown = BufReader::new(terminal.stdout.take().unwrap()).lines().take(3);
     assert_eq!(shown.map(Result::unwrap).collect::<Vec<_>>(), ["0", "1", "2"]);
     drop(terminal);
-    let began = std::time::Instant::now();
-    let group = loop {
+    let group = block_until(|| {
         let group = document(&broker, "group describe g")["groups"][0].take();
         if group["members"] == 0 {
-            break group;
+            return Ok(group);
         }
-        assert!(began.elapsed() < crate::child::RUN_TIME_MAX, "the member has not left: {group}");
-        crate::child::pause_between_polls();
-    };
+        Err(format!("the member has not left: {group}"))
+    });
     assert_eq!(group["partitions"][0]["committed"], 3);
     broker.shutdown().await.unwrap();
 }

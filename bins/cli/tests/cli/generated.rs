@@ -3,11 +3,12 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::{RUN_TIME_MAX, TimeLimited, pause_between_polls};
 use crate::command_line::closed_port;
 use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
+use headwater_harness::child::{RUN_TIME_MAX, TimeLimited};
+use headwater_harness::wait::block_until;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -90,8 +91,7 @@ async fn dashboard_and_alerts_ask_for_nothing_that_no_broker_has() {
     // Another exists only while a tiered topic grows.
     let tiered = "--config=remote.storage.enable=true";
     printed(&["topic", "create", "tiered", tiered, "-b", &to], nowhere);
-    let began = Instant::now();
-    let page = loop {
+    let page = block_until(|| {
         let mut produce = Command::new(env!("CARGO_BIN_EXE_headwater"));
         produce.env_clear().env("HEADWATER_PROFILES", nowhere);
         assert_eq!(run_with_input(produce.args(["produce", "tiered", "-b", &to]), "x\n").0, 0);
@@ -102,11 +102,10 @@ async fn dashboard_and_alerts_ask_for_nothing_that_no_broker_has() {
             "headwater_tier_seconds_until_full",
         ];
         if served_names(&page).is_superset(&wanted.into()) {
-            break page;
+            return Ok(page);
         }
-        assert!(began.elapsed() < Duration::from_secs(60), "{page}");
-        pause_between_polls();
-    };
+        Err(page)
+    });
     let there = served_names(&page);
 
     let dashboard = printed(&["generate", "grafana", "--job", "brokers"], nowhere);

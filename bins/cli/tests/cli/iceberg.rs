@@ -6,19 +6,18 @@ use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
 use headwater_client::internal::http::Call;
 use headwater_connect::{RunningWorker, Worker, WorkerConfig};
+use headwater_harness::wait::until_equal;
 use headwater_iceberg_sink::IcebergSink;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
-use std::fmt::Debug;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 use tempfile::TempDir;
 
 /// Only a failing test waits for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A broker with tiered storage, and a worker with a warehouse.
 struct Lake {
@@ -39,18 +38,6 @@ async fn start_worker(broker: &TestBroker, directory: &TempDir) -> RunningWorker
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let config = WorkerConfig::from_properties(settings.into());
     Worker::new(config.unwrap()).with(IcebergSink::default()).start().await.unwrap()
-}
-
-async fn until<T: PartialEq + Debug>(expected: T, mut poll: impl AsyncFnMut() -> T) {
-    let (began, mut polls) = (Instant::now(), tokio::time::interval(POLL_INTERVAL));
-    loop {
-        let found = poll().await;
-        if found == expected {
-            return;
-        }
-        assert!(began.elapsed() < PATIENCE, "expected {expected:?}\nfound {found:?}");
-        polls.tick().await;
-    }
 }
 
 impl Lake {
@@ -160,7 +147,7 @@ impl Lake {
 
     /// Returns the offset at which the table continues.
     async fn take_over(&self, topic: &str) -> Value {
-        until(json!(true), async || self.status(topic)["is_refused"].clone()).await;
+        until_equal(json!(true), async || self.status(topic)["is_refused"].clone()).await;
         let (code, report) = self.json(&format!("iceberg take-over {topic} --force --execute"));
         assert_eq!(code, 0, "{report}");
         report[0]["offsets"]["0"].clone()
@@ -172,13 +159,13 @@ impl Lake {
 
     async fn await_rows(&self, topic: &str, rows: u64) {
         let progress = async || ["rows", "lag"].map(|it| self.status(topic)[it].clone());
-        until([json!(rows), json!(0)], progress).await;
+        until_equal([json!(rows), json!(0)], progress).await;
     }
 
     async fn pause(&self, topic: &str) {
         self.ok(&format!("connector pause iceberg-{topic}"));
         let path = format!("/connectors/iceberg-{topic}/status");
-        until(2, async || self.get(&path).await.matches("PAUSED").count()).await;
+        until_equal(2, async || self.get(&path).await.matches("PAUSED").count()).await;
     }
 
     async fn get(&self, path: &str) -> String {
@@ -189,7 +176,7 @@ impl Lake {
 
     async fn await_metric(&self, sample: &str) {
         let line = format!("headwater_connect_iceberg_{sample}");
-        until(true, async || self.get("/metrics").await.lines().any(|it| it == line)).await;
+        until_equal(true, async || self.get("/metrics").await.lines().any(|it| it == line)).await;
     }
 
     /// Each expected text has a finding's kind and subjects.
@@ -202,7 +189,7 @@ impl Lake {
                 found.map(|it| format!("{} {}", it["kind"], it["subjects"]).replace('"', ""));
             (code, Vec::from_iter(found).join("; "))
         };
-        until((i32::from(!expected.is_empty()), expected.join("; ")), health).await;
+        until_equal((i32::from(!expected.is_empty()), expected.join("; ")), health).await;
     }
 }
 
@@ -253,7 +240,7 @@ async fn a_restore_leaves_a_gap_even_if_the_connector_is_stopped_until_retention
     let lake = Lake::start().await;
     lake.create("orders", "").await;
     lake.ok("connector stop iceberg-orders");
-    until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
+    until_equal(json!(false), async || lake.status("orders")["is_served"].clone()).await;
     let lake = lake.back_up().await;
     lake.ok("connector resume iceberg-orders");
     lake.produce("orders", 10..20);
@@ -266,7 +253,7 @@ async fn a_restore_leaves_a_gap_even_if_the_connector_is_stopped_until_retention
         let mut files = files.unwrap().map(|it| std::fs::read_to_string(it.unwrap().path()));
         files.any(|it| it.is_ok_and(|it| it.contains(r#""is_exact":true"#)))
     };
-    until(true, has_note).await;
+    until_equal(true, has_note).await;
     lake.ok("topic delete-records orders -p 0 --to-offset 25 --execute");
     lake.ok("connector resume iceberg-orders");
     assert_eq!(lake.take_over("orders").await, 10);
@@ -279,7 +266,7 @@ async fn a_restore_leaves_a_gap_if_the_first_new_records_go_before_any_worker_lo
     let lake = Lake::start().await;
     lake.create("orders", "").await;
     lake.ok("config alter --topic orders --set headwater.iceberg.mode=disabled");
-    until(json!([]), async || lake.json("connector list").1).await;
+    until_equal(json!([]), async || lake.json("connector list").1).await;
     let lake = lake.back_up().await;
     lake.ok("config alter --topic orders --set headwater.iceberg.mode=value_json");
     lake.produce("orders", 10..20);
@@ -324,7 +311,7 @@ async fn the_advice_of_a_failed_replay_makes_the_cluster_healthy() {
     let lake = Lake::start().await;
     lake.create("orders", "").await;
     assert_eq!(lake.run("produce orders", "no JSON\n").0, 0);
-    until(json!(1), async || lake.status("orders")["gaps"]["count"].clone()).await;
+    until_equal(json!(1), async || lake.status("orders")["gaps"]["count"].clone()).await;
     assert_eq!(lake.ok("iceberg status").matches("WARNING").count(), 1);
     lake.await_health(&["iceberg_dead_letters [orders]"]).await;
     let (code, _, errors) = lake.run("iceberg replay orders", "");
@@ -341,9 +328,9 @@ async fn a_gap_returns_after_a_rollback_of_the_commit_that_stored_it() {
     let lake = Lake::start().await;
     lake.create("orders", "").await;
     assert_eq!(lake.run("produce orders", "no JSON\n").0, 0);
-    until(json!(1), async || lake.status("orders")["gaps"]["count"].clone()).await;
+    until_equal(json!(1), async || lake.status("orders")["gaps"]["count"].clone()).await;
     lake.ok("connector stop iceberg-orders");
-    until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
+    until_equal(json!(false), async || lake.status("orders")["is_served"].clone()).await;
     let metadata = lake.directory.path().join("lake/headwater/orders/metadata");
     for file in std::fs::read_dir(&metadata).unwrap().map(|it| it.unwrap().path()) {
         if std::fs::read_to_string(&file).is_ok_and(|it| it.contains("dead_letter")) {
@@ -362,9 +349,9 @@ async fn a_replay_creates_the_table_of_a_topic_that_had_only_dead_letters() {
     let lake = Lake::start().await;
     lake.ok("topic create orders --partitions 1 -c headwater.iceberg.mode=value_json");
     assert_eq!(lake.run("produce orders", &"no JSON\n".repeat(10)).0, 0);
-    until(json!(10), async || lake.status("orders")["dead_letters"].clone()).await;
+    until_equal(json!(10), async || lake.status("orders")["dead_letters"].clone()).await;
     lake.ok("config alter --topic orders --set headwater.iceberg.mode=key_value");
-    until(0, async || lake.run("iceberg replay orders", "").0).await;
+    until_equal(0, async || lake.run("iceberg replay orders", "").0).await;
     let (code, report) = lake.json("iceberg verify orders");
     assert_eq!((code, &report["rows"], &report["gaps"]), (0, &json!(10), &json!([])), "{report}");
 }
@@ -416,7 +403,7 @@ async fn a_stopped_table_is_verified_and_a_fill_leaves_accepted_gaps_alone() {
     let lake = Lake::start().await;
     lake.create("orders", "").await;
     lake.ok("connector stop iceberg-orders");
-    until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
+    until_equal(json!(false), async || lake.status("orders")["is_served"].clone()).await;
     let data = lake.directory.path().join("lake/headwater/orders/data");
     std::fs::remove_dir_all(data).unwrap();
     lake.ok("iceberg verify orders --accept --execute");
@@ -452,7 +439,7 @@ async fn health_warns_before_a_limit_overtakes_a_table() {
     }
     let offloaded =
         async || lake.json("tier status tiered").1["partitions"][0]["local_start"].clone();
-    until(json!(210), offloaded).await;
+    until_equal(json!(210), offloaded).await;
     // The newest record keeps the segment, while the older ones pass half of the retention.
     lake.produce_in_future("time").await;
     lake.ok("config alter --topic time --set retention.ms=1000");

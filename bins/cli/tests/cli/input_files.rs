@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use crate::child::TimeLimited;
 use crate::command_line::closed_port;
 use crate::desk::Desk;
 use headwater_broker::testing::TestBroker;
+use headwater_harness::child::TimeLimited;
 use std::io::Write;
 use std::process::{Command, Stdio};
 

@@ -3,7 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::TimeLimited;
+use headwater_harness::child::TimeLimited;
 use headwater_log::{DiskOptions, Log, LogIdentity, OpenKind, RealDisk};
 use headwater_protocol::records::{
     BatchBuilder, BatchOptions, Codec, NewRecord, ProducerStamp, RecordHeader,

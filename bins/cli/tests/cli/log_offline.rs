@@ -7,9 +7,9 @@
 mod embedded;
 mod without_shell;
 
-use crate::child::TimeLimited;
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
+use headwater_harness::child::TimeLimited;
 use headwater_log::{
     AppendOptions, Disk, DiskOptions, Log, LogConfig, LogIdentity, OpenKind, RealDisk,
 };

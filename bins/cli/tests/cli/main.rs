@@ -5,8 +5,6 @@ mod admin_client;
 mod administration;
 mod against_broker;
 mod against_cluster;
-#[path = "../shared/child.rs"]
-mod child;
 mod command_line;
 mod connectors;
 mod desk;
@@ -20,6 +18,7 @@ mod log_dump;
 mod log_offline;
 mod mirrors;
 mod monitoring;
+mod old_data;
 mod process;
 mod producing;
 mod quorum;

@@ -3,13 +3,12 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::{TimeLimited, pause_between_polls};
 use headwater_broker::{Broker, BrokerOptions};
+use headwater_harness::child::TimeLimited;
+use headwater_harness::wait::block_until;
 use serde_json::Value;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const QUICK: &str = "--config mirror.sync.interval.ms=100 --config mirror.cutover.quiet.ms=200";
 
 async fn start() -> Broker {
@@ -52,15 +51,13 @@ async fn a_mirror_from_the_dry_run_to_its_deletion() {
     assert!(refused(&source, &create).contains("cannot mirror itself"));
     assert_eq!(json(&target, &format!("{create} --exclude taken"))["partitions"], 4);
 
-    let began = Instant::now();
-    loop {
+    block_until(|| {
         let now = json(&target, "mirror describe old");
         if now["lag"] == 0 && now["topics"].as_array().unwrap().len() == 2 {
-            break;
+            return Ok(());
         }
-        assert!(began.elapsed() < PATIENCE, "{now}");
-        pause_between_polls();
-    }
+        Err(format!("{now}"))
+    });
     printed(&target, "mirror alter old --config groups.exclude=test-.*");
     assert!(printed(&target, "mirror describe old --partitions").contains("test-.*"));
     assert_eq!(json(&target, "mirror alter old --config groups.exclude=test-.*")["changed"], false);
@@ -95,15 +92,13 @@ async fn a_mirror_from_the_dry_run_to_its_deletion() {
 
 /// Repeats a command until it prints the text.
 fn until_printed(broker: &Broker, arguments: &str, text: &str) -> String {
-    let began = Instant::now();
-    loop {
+    block_until(|| {
         let now = printed(broker, arguments);
         if now.contains(text) {
-            return now;
+            return Ok(now);
         }
-        assert!(began.elapsed() < PATIENCE, "{arguments} has not printed {text:?}: {now}");
-        pause_between_polls();
-    }
+        Err(format!("{arguments} has not printed {text:?}: {now}"))
+    })
 }
 
 /// A source with the topic `a`, a target, and the command that mirrors it.

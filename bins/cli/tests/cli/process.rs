@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use crate::child::{Process, TimeLimited};
+use headwater_harness::child::{Process, TimeLimited};
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::{TimeLimited, raise_open_files_limit};
 use crate::process::run_with_input;
 use headwater_broker::{Broker, BrokerOptions};
+use headwater_harness::child::{TimeLimited, raise_open_files_limit};
 use serde_json::{Value, json};
 use std::process::Command;
 

@@ -3,8 +3,8 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use crate::child::TimeLimited;
 use headwater_broker::testing::TestCluster;
+use headwater_harness::child::TimeLimited;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Seek, Write};

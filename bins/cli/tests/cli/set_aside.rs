@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use crate::child::pause_between_polls;
 use crate::process::run_with_input;
 use headwater_broker::testing::{TestBroker, TestSecurity};
+use headwater_harness::wait::block_until;
 use headwater_log::{DiskOptions, Log, LogIdentity, OpenKind, RealDisk};
 use headwater_protocol::records::{
     BatchBuilder, BatchOptions, EndTransactionMarker, NewRecord, ProducerStamp,
@@ -15,10 +15,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-/// Only a failing test waits for this long.
-const PATIENCE: Duration = Duration::from_secs(120);
 const SEGMENT: &str = "00000000000000000000.log";
 const QUICK: &str = "--config mirror.sync.interval.ms=100 --config mirror.cutover.quiet.ms=200";
 
@@ -49,15 +46,13 @@ impl Cli {
 
     #[track_caller]
     fn until(&self, line: &str, holds: impl Fn(i32, &str) -> bool) -> String {
-        let began = Instant::now();
-        loop {
+        block_until(|| {
             let (code, out, errors) = self.run(line, "");
             if holds(code, &out) {
-                return out;
+                return Ok(out);
             }
-            assert!(began.elapsed() < PATIENCE, "{line}: {out}{errors}");
-            pause_between_polls();
-        }
+            Err(format!("{line}: {out}{errors}"))
+        })
     }
 
     fn items(&self) -> Vec<Value> {

@@ -3,8 +3,8 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used)]
 
-use crate::child::TimeLimited;
 use crate::command_line::closed_port;
+use headwater_harness::child::TimeLimited;
 use headwater_sql::{SqlConfig, SqlServer};
 use std::io::{BufRead, BufReader};
 use std::path::Path;

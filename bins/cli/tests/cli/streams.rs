@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use crate::child::TimeLimited;
 use headwater_broker::testing::TestBroker;
 use headwater_client::{Client, ClientConfig, Destination, parse_bootstrap};
+use headwater_harness::child::TimeLimited;
 use headwater_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
 };

@@ -2,16 +2,12 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use crate::child::pause_between_polls;
 use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
+use headwater_harness::wait::block_until;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-/// Only a failing test waits for this long.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 fn start(store: &Path) -> TestBroker {
     let url = format!("file://{}", store.display());
@@ -38,15 +34,13 @@ fn expect(broker: &TestBroker, line: &str, code: i32, part: &str) {
 }
 
 fn until(broker: &TestBroker, line: &str, holds: impl Fn(&str) -> bool) -> String {
-    let began = Instant::now();
-    loop {
+    block_until(|| {
         let (_, text) = run(broker, line, "");
         if holds(&text) {
-            return text;
+            return Ok(text);
         }
-        assert!(began.elapsed() < PATIENCE, "{line}: {text}");
-        pause_between_polls();
-    }
+        Err(format!("{line}: {text}"))
+    })
 }
 
 /// Topic `t` gets the records 0, 1 and 2, each in a remote segment. Gives the key of its folder.

@@ -9,6 +9,7 @@ use crate::support::{Running, ask};
 use headwater_consumer::client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_consumer::client::admin::ScramHash;
 use headwater_consumer::{AdminClient, AdminError};
+use headwater_harness::wait::until_equal;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -99,13 +100,13 @@ async fn await_totals(node: &mut Running, round: i64, inserted: i64) {
             (order["CUSTOMER"].as_i64().unwrap(), order["AMOUNT"].as_i64().unwrap())
         }))
     };
-    until(of_file.clone(), of_topic).await;
+    until_equal(of_file.clone(), of_topic).await;
     let query = json!({"sql": "SELECT * FROM totals;"}).to_string();
     let of_table = async || {
         let (_, text) = ask(&sql, "POST /query-stream", "", &query);
         sums(text.lines().filter_map(|row| serde_json::from_str(row).ok()))
     };
-    until(of_file, of_table).await;
+    until_equal(of_file, of_table).await;
 }
 
 fn sums(amounts: impl Iterator<Item = (i64, i64)>) -> BTreeMap<i64, i64> {

@@ -5,8 +5,9 @@
 use crate::old_data::postgres::{PASSWORD, psql};
 use crate::support::*;
 use headwater_connector::testing::Server;
+use headwater_harness::wait::block_until;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
@@ -53,15 +54,13 @@ impl Site {
     }
 
     fn until(&self, path: &str, statement: &str, is_right: impl Fn(&str) -> bool) {
-        let began = Instant::now();
-        loop {
+        block_until(|| {
             let text = self.post(path, statement).1;
             if is_right(&text) {
-                return;
+                return Ok(());
             }
-            assert!(began.elapsed() < PATIENCE, "{statement}: {text}");
-            std::thread::park_timeout(POLL_PAUSE);
-        }
+            Err(format!("{statement}: {text}"))
+        });
     }
 
     /// Waits until a view has the rows that the database gives for the query.

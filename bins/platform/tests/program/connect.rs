@@ -1,8 +1,7 @@
 //! The worker of Kafka Connect, alone and with the other parts.
 
-use crate::child::pause_between_polls;
 use crate::support::*;
-use std::time::Instant;
+use headwater_harness::wait::block_until;
 use tempfile::TempDir;
 
 const STANDALONE: &str = "offset.storage.file.filename=offsets\nfile.connectors.allowed.paths=.\n\
@@ -20,12 +19,15 @@ fn folder_with(files: &[(&str, &str)]) -> TempDir {
 }
 
 fn await_copy(worker: &str, folder: &TempDir, expected: &str) {
-    let (began, copy) = (Instant::now(), || std::fs::read_to_string(folder.path().join("out")));
-    while !copy().is_ok_and(|text| text == expected) {
+    block_until(|| {
+        let copy = std::fs::read_to_string(folder.path().join("out"));
+        if copy.as_ref().is_ok_and(|text| text == expected) {
+            return Ok(());
+        }
         let (_, status) = ask(worker, "GET /connectors?expand=status", "", "");
-        assert!(began.elapsed() < PATIENCE && !status.contains("FAILED"), "{:?} {status}", copy());
-        pause_between_polls();
-    }
+        assert!(!status.contains("FAILED"), "{copy:?} {status}");
+        Err(format!("{copy:?} {status}"))
+    });
 }
 
 #[test]

@@ -7,8 +7,6 @@
 mod alerts;
 mod backup;
 mod cdc_tables;
-#[path = "../../../cli/tests/shared/child.rs"]
-mod child;
 mod connect;
 mod demo;
 #[cfg(target_os = "linux")]

@@ -1,12 +1,11 @@
 //! The start, the restart and the stop of the parts.
 
-use crate::child::pause_between_polls;
 use crate::support::*;
 use headwater_broker::testing::TestCluster;
+use headwater_harness::wait::block_until;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
-use std::time::Instant;
 use tempfile::TempDir;
 
 const REGISTER: &str = "POST /subjects/a/versions";
@@ -78,11 +77,7 @@ fn a_failed_broker_restarts_on_its_port_while_the_registry_serves() {
     assert!(all.after("started part=\"broker\"").contains(&broker));
     let register = || ask(&registry, "POST /subjects/b/versions", "", SCHEMA).0;
     // The registry may have to join its group again.
-    let began = Instant::now();
-    while register() != 200 {
-        assert!(began.elapsed() < PATIENCE, "the registry takes no schema");
-        pause_between_polls();
-    }
+    block_until(|| if register() != 200 { Err("the registry takes no schema") } else { Ok(()) });
     assert_eq!(all.stop().0, 0);
 }
 

@@ -1,6 +1,6 @@
 //! Starts the program, reads its output, and sends it requests.
 
-use crate::child::{Process, TimeLimited};
+use headwater_harness::child::{Process, TimeLimited};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

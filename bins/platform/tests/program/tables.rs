@@ -5,6 +5,7 @@
 use crate::old_data::iceberg::count_rows;
 use crate::old_data::support::*;
 use crate::support::{Running, ask};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::ops::Range;
@@ -35,7 +36,7 @@ async fn rows_at(running: &mut Running, end: i64) -> Option<usize> {
     let offsets = format!("GET {CONNECTOR}/offsets");
     let next =
         async || answer(running, &offsets, "")["offsets"][0]["offset"]["kafka_offset"].clone();
-    until(json!(end), next).await;
+    until_equal(json!(end), next).await;
     count_rows(&answer(running, "GET /iceberg/v1/namespaces/headwater/tables/orders", ""))
 }
 
@@ -43,7 +44,7 @@ async fn until_refused(running: &mut Running) {
     let status = format!("GET {CONNECTOR}/status");
     let is_refused =
         async || answer(running, &status, "")["tasks"][0]["details"]["refused"].is_string();
-    until(true, is_refused).await;
+    until_equal(true, is_refused).await;
 }
 
 fn has_sign_of_life(warehouse: &str) -> bool {
@@ -66,7 +67,7 @@ async fn a_backup_gets_the_table_only_on_request_and_the_original_takes_it_back(
     produce(&mut original, 0..3).await;
     assert_eq!(rows_at(&mut original, 3).await, Some(3));
     // The original returns at other ports, and only its sign of life tells it from the backup.
-    until(true, async || has_sign_of_life(&warehouse)).await;
+    until_equal(true, async || has_sign_of_life(&warehouse)).await;
     stop(original);
     output(
         std::process::Command::new("cp").arg("-a").arg(first.path("data")).arg(second.path("data")),

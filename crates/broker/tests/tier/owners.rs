@@ -109,8 +109,7 @@ async fn a_copy_of_a_stopped_cluster_changes_nothing_but_a_moved_cluster_goes_on
     let side = Side::new(second.bootstrap(), Vec::new());
     side.set("retention.bytes", "0").await;
     side.until_status("this cluster is a copy").await;
-    let mut options = health::Options::default();
-    options.brokers_only = true;
+    let options = health::Options { brokers_only: true, ..Default::default() };
     let findings = health::check(&side.admin, &options).await.unwrap().findings;
     assert!(findings.iter().any(|it| it.kind == "tier_outdated"), "{findings:?}");
     second.stop();

@@ -43,7 +43,7 @@ const BACKOFF: Micros = 50 * MS;
 /// A network action that a client requests.
 #[derive(Debug)]
 pub enum NetworkAction {
-    /// Connects to a broker. The connection's id is passed to [`Client::connecting`] at once.
+    /// Connects to a broker. The connection's id is passed to `Client::connecting` at once.
     Connect(MachineId),
     /// Sends bytes on a connection.
     Send(PipeId, Bytes),

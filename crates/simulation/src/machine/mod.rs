@@ -149,7 +149,7 @@ impl std::fmt::Debug for ScheduledTask {
     }
 }
 
-/// A timer of a machine. It runs a [`ScheduledTask`], or starts the broker.
+/// A timer of a machine. It runs a `ScheduledTask`, or starts the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timer {
     /// Scheduled work of one incarnation of the broker.

@@ -107,14 +107,14 @@ struct WorkerState {
     connections: BTreeMap<ConnectionId, ServerConnection>,
 }
 
-/// An action that a process requests from its machine after a step, besides a [`ScheduledTask`].
+/// An action that a process requests from its machine after a step, besides a `ScheduledTask`.
 #[derive(Debug)]
 pub enum Output {
     /// Bytes for the other side of a connection.
     Send(PipeId, Bytes),
     /// Closes a connection.
     Close(PipeId),
-    /// Connects to another machine. The connection's id is passed to [`Process::connecting`] at once.
+    /// Connects to another machine. The connection's id is passed to `Process::connecting` at once.
     Connect(Line, MachineId, Port),
     /// The process exits because of this fatal error.
     Dies(String),

@@ -236,7 +236,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// As [`repartition`](Self::repartition), but the bytes from `route` choose the partition. A
     /// record can so reach the task that reads the same key in another format.
     ///
-    /// It is hidden because the caller must place both sides of a join alike, and nothing checks that. Queries by key
+    /// The caller must place both sides of a join alike, and nothing checks that. Queries by key
     /// and foreign-key joins look in the partition of the key's own bytes, so they would miss rows behind it.
     pub fn repartition_by(
         &self,

@@ -7,6 +7,7 @@
 
 pub mod arguments;
 pub mod brokers;
+pub mod child;
 pub mod commands;
 pub mod ports;
 pub mod verify;

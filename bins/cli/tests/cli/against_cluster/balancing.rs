@@ -1,10 +1,10 @@
 //! The balancer's command, and manual plans beside the balancer.
 
 use super::Cluster;
-use crate::child::{RUN_TIME_MAX, TimeLimited};
+use headwater_harness::child::TimeLimited;
+use headwater_harness::wait::block_until;
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
-use std::time::Instant;
 
 impl Cluster {
     fn switch_balancer_on(&self) {
@@ -14,14 +14,13 @@ impl Cluster {
     /// Repeats a command until its document fits.
     #[track_caller]
     fn until(&self, arguments: &str, fits: impl Fn(&Value) -> bool) -> Value {
-        let began = Instant::now();
-        loop {
+        block_until(|| {
             let document = self.ends_with(0, arguments);
             if fits(&document) {
-                return document;
+                return Ok(document);
             }
-            assert!(began.elapsed() < RUN_TIME_MAX, "{arguments}: {document}");
-        }
+            Err(format!("{arguments}: {document}"))
+        })
     }
 }
 

@@ -1,8 +1,9 @@
 //! Lag and health are complete, or say that they are not.
 
 use super::{Cluster, kinds};
-use crate::child::{RUN_TIME_MAX, pause_between_polls, raise_open_files_limit};
 use headwater_broker::testing::{DiskState, TestCluster};
+use headwater_harness::child::{RUN_TIME_MAX, raise_open_files_limit};
+use headwater_harness::wait::block_until;
 use std::time::Instant;
 
 const LAG: &str = "kafka_consumergroup_lag_sum";
@@ -24,15 +25,13 @@ fn sample(page: &str, name: &str, group: &str) -> Option<i64> {
 
 /// The first page of metrics that has a group's total lag.
 fn page_with_lag(cluster: &mut Cluster, group: &str) -> String {
-    let began = Instant::now();
-    loop {
+    block_until(|| {
         let page = cluster.get(1, "/metrics");
         if sample(&page, LAG, group).is_some() {
-            return page;
+            return Ok(page);
         }
-        assert!(began.elapsed() < RUN_TIME_MAX, "{page}");
-        pause_between_polls();
-    }
+        Err(page)
+    })
 }
 
 #[test]
@@ -64,11 +63,13 @@ fn a_transaction_marker_on_another_broker_is_no_lag() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "one\n").unwrap();
     cluster.json(&format!("produce t --transactional-id x {}", file.path().display()));
-    let began = Instant::now();
-    while cluster.partition("t")["offsets"]["latest"] != 2 {
-        assert!(began.elapsed() < RUN_TIME_MAX, "{}", cluster.partition("t"));
-        pause_between_polls();
-    }
+    block_until(|| {
+        if cluster.partition("t")["offsets"]["latest"] != 2 {
+            Err(format!("{}", cluster.partition("t")))
+        } else {
+            Ok(())
+        }
+    });
     cluster.json("group reset-offsets slow --topic t --to-offset 0 --execute");
     cluster.json("group reset-offsets done --topic t --to-offset 1 --execute");
     let page = page_with_lag(&mut cluster, "done");

@@ -1,29 +1,25 @@
 //! Each test brings a cluster into trouble, and runs the commands that the messages quote, as they stand.
 
 use super::{Cluster, kinds};
-use crate::child::{TimeLimited, pause_between_polls};
 use headwater_broker::testing::{TestBroker, TestCluster};
+use headwater_harness::child::TimeLimited;
+use headwater_harness::wait::block_until;
 use serde_json::{Value, json};
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-const WAIT_MAX: Duration = Duration::from_secs(120);
 
 impl Cluster {
     /// Waits until `cluster health` has a finding of this kind.
     #[track_caller]
     fn finding(&self, kind: &str) -> Value {
-        let began = Instant::now();
-        loop {
+        block_until(|| {
             let output = self.run("cluster health");
             let health: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             let mut findings = health["findings"].as_array().into_iter().flatten();
             if let Some(found) = findings.find(|one| one["kind"] == kind) {
-                return found.clone();
+                return Ok(found.clone());
             }
-            assert!(began.elapsed() < WAIT_MAX, "no {kind}: {output:?}");
-            pause_between_polls();
-        }
+            Err(format!("no {kind}: {output:?}"))
+        })
     }
 
     #[track_caller]

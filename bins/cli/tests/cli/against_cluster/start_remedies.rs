@@ -1,9 +1,9 @@
 //! Runs the commands that a start or its check advises, as they are printed.
 
 use super::Cluster;
-use crate::child::TimeLimited;
 use headwater_broker::testing::TestCluster;
 use headwater_broker::{Broker, ServerConfig, StartCheck, check_start};
+use headwater_harness::child::TimeLimited;
 use std::path::Path;
 use std::process::Command;
 

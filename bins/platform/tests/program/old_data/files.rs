@@ -2,6 +2,7 @@
 
 use super::support::*;
 use crate::support::Running;
+use headwater_harness::wait::until_equal;
 use serde_json::{Value, json};
 
 const DISTRIBUTED: &str = "exactly.once.source.support=enabled";
@@ -83,10 +84,10 @@ async fn await_copy(platform: &Platform, worker: &str, sink: &str, round: i64) {
         assert_no_connector_failed(worker);
         std::fs::read_to_string(platform.path(sink)).unwrap_or_default()
     };
-    until(lines(round), copy).await;
+    until_equal(lines(round), copy).await;
 }
 
 async fn await_pause(worker: &str) {
     let state = async || get(worker, "/connectors/paused/status")["tasks"][0]["state"].clone();
-    until(json!("PAUSED"), state).await;
+    until_equal(json!("PAUSED"), state).await;
 }

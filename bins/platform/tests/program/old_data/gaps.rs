@@ -12,6 +12,7 @@ use super::warehouse::{Lock, WAREHOUSE, create_orders, load_table, start};
 use crate::support::Running;
 use headwater_consumer::AdminClient;
 use headwater_consumer::client::admin::{DeleteRecords, PartitionKey};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::process::Command;
@@ -49,7 +50,7 @@ async fn write_gaps(running: &mut Running) {
     await_rows(running, 2).await;
     call(&worker, &format!("PUT {CONNECTOR}/stop"), Value::Null);
     let status = || get(&worker, &format!("{CONNECTOR}/status"));
-    until(json!([]), async || status()["tasks"].take()).await;
+    until_equal(json!([]), async || status()["tasks"].take()).await;
     produce(running, [2, 3].map(order)).await;
     delete_records(running).await;
     call(&worker, &format!("PUT {CONNECTOR}/resume"), Value::Null);
@@ -108,7 +109,7 @@ async fn delete_records(running: &mut Running) {
 
 async fn await_rows(running: &mut Running, count: usize) {
     let worker = running.connect();
-    until(Some(count), async || count_rows(&load_table(&worker))).await;
+    until_equal(Some(count), async || count_rows(&load_table(&worker))).await;
 }
 
 /// Verifies the table. A gap has its generation, its start, its end, its reason, and whether it is accepted.
@@ -120,5 +121,5 @@ async fn await_gaps(worker: &str, options: Value, expected: Value) {
         let gaps = report["gaps"].as_array().unwrap().iter();
         Ok::<_, String>(Value::from_iter(gaps.map(|gap| json!(fields.map(|name| &gap[name])))))
     };
-    until(Ok(expected), gaps).await;
+    until_equal(Ok(expected), gaps).await;
 }

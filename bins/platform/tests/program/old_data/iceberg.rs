@@ -4,6 +4,7 @@ use super::s3::{curl, keys};
 use super::support::*;
 use crate::support::{Running, ask};
 use headwater_connector::testing::Server;
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ async fn a_table_continues_at_the_offsets_of_its_snapshot() {
         assert_columns_continue(&old["metadata"], &get(&lake.address(), TABLE)["metadata"]);
         let mut running = lake.start_platform(&platform);
         let (worker, rows) = (running.connect(), input_through(1).count());
-        until(Ok((json!(rows), Vec::new())), async || verify(&worker)).await;
+        until_equal(Ok((json!(rows), Vec::new())), async || verify(&worker)).await;
         stop(running);
     }
 }
@@ -104,7 +105,7 @@ impl Lake {
             assert_no_connector_failed(&worker);
             count_rows(&ask(&self.address(), &format!("GET {TABLE}"), "", "").1.parse().unwrap())
         };
-        until(Some(input_through(round).count()), count).await;
+        until_equal(Some(input_through(round).count()), count).await;
         stop(running);
 
         let table = get(&self.address(), TABLE);

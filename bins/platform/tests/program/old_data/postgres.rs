@@ -3,6 +3,7 @@
 use super::support::*;
 use crate::support::Running;
 use headwater_connector::testing::Server;
+use headwater_harness::wait::until_equal;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -83,7 +84,7 @@ pub fn last_change(server: &Server) -> String {
 pub async fn await_confirmation(server: &Server, end: &str) {
     let is_confirmed =
         format!("SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots", end.trim());
-    until(true, async || psql(server, &is_confirmed) == "t\n").await;
+    until_equal(true, async || psql(server, &is_confirmed) == "t\n").await;
 }
 
 pub fn save_slot(platform: &Platform, server: &Server) {
@@ -161,7 +162,7 @@ async fn await_copy(mut running: Running, server: &Server, round: i64) {
         assert_no_connector_failed(&worker);
         psql(server, "SELECT id FROM shop_public_orders ORDER BY id")
     };
-    until(String::from_iter(input_through(round).map(|n| format!("{n}\n"))), copy).await;
+    until_equal(String::from_iter(input_through(round).map(|n| format!("{n}\n"))), copy).await;
     stop(running);
 }
 

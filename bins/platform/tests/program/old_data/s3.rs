@@ -3,6 +3,7 @@
 use super::support::*;
 use crate::support::Running;
 use headwater_connector::testing::Server;
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -89,7 +90,7 @@ async fn await_files(mut running: Running, server: &Server, round: i64) {
         numbers.sort_unstable();
         numbers
     };
-    until(Vec::from_iter(input_through(round)), numbers).await;
+    until_equal(Vec::from_iter(input_through(round)), numbers).await;
     stop(running);
 }
 

@@ -5,6 +5,7 @@ use crate::support::Running;
 use headwater_consumer::client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_consumer::client::admin::{NewDelegationToken, Principal, QuotaEntity, ScramHash};
 use headwater_consumer::{AdminClient, AdminError, ErrorCode};
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, Record};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ pub async fn write(platform: &Platform) {
     broker.add("alice").await;
     broker.check(&["alice"]).await;
     // The check has created this topic after Alice's other records.
-    until(true, async || snapshot_has(platform, "alice-orders")).await;
+    until_equal(true, async || snapshot_has(platform, "alice-orders")).await;
     stop(broker.running);
 
     let broker = Broker::start(platform, "");

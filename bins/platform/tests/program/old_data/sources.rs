@@ -2,6 +2,7 @@
 
 use super::support::*;
 use crate::support::Running;
+use headwater_harness::wait::until_equal;
 use serde_json::{Value, json};
 
 /// The stored configs refer to the variable, because its value differs in each run.
@@ -35,7 +36,7 @@ pub async fn await_topic(
         let values = records.iter().map(|it| serde_json::from_slice(it.value().unwrap()).unwrap());
         Vec::from_iter(values.map(&row_of))
     };
-    until(Vec::from_iter(expected), rows).await;
+    until_equal(Vec::from_iter(expected), rows).await;
 }
 
 /// Parses one JSON value from each line.

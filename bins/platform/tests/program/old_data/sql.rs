@@ -4,6 +4,7 @@
 
 use super::support::*;
 use crate::support::{Running, ask};
+use headwater_harness::wait::until_equal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ pub async fn await_progress(broker: &str, queries: usize) {
         let keys = catalogue.iter().filter_map(|record| record.key());
         BTreeSet::from_iter(keys.filter(|key| key.starts_with(b"progress/"))).len()
     };
-    until(queries, recorded).await;
+    until_equal(queries, recorded).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,7 +127,7 @@ async fn check(sql: &str, broker: &str, end: i64) {
         let records = records(broker, "CLOSED").await;
         sorted(records.iter().map(|it| serde_json::from_slice(it.value().unwrap()).unwrap()))
     };
-    until(sorted(closed), emitted).await;
+    until_equal(sorted(closed), emitted).await;
 }
 
 fn time_ms(second: i64) -> i64 {
@@ -152,7 +153,7 @@ pub async fn await_rows(sql: &str, source: &str, expected: impl IntoIterator<Ite
         (200, text) => Ok(sorted(text.lines().skip(1).map(|row| row.parse().unwrap()))),
         refusal => Err(refusal),
     };
-    until(Ok(sorted(expected)), rows).await;
+    until_equal(Ok(sorted(expected)), rows).await;
 }
 
 fn sorted(rows: impl IntoIterator<Item = Value>) -> Vec<String> {

@@ -1,16 +1,14 @@
 //! Runs a platform on a scenario's directory, and waits for its results.
 
-use crate::child::{TimeLimited, pause_between_polls};
-use crate::support::{PATIENCE, Running, ask, program};
+use crate::support::{Running, ask, program};
 use headwater_consumer::client::admin::{CreateTopics, DeleteGroups, NewTopic};
 use headwater_consumer::{AdminClient, Consumer, ConsumerConfig, Isolation, Record, StartAt};
+use headwater_harness::child::TimeLimited;
 use serde_json::Value;
 use std::ffi::OsString;
-use std::fmt::Debug;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 use tempfile::TempDir;
 
 /// The archives in `tests/old-data`.
@@ -148,19 +146,6 @@ pub fn get(address: &str, path: &str) -> Value {
 pub fn assert_no_connector_failed(worker: &str) {
     let statuses = get(worker, "/connectors?expand=status").to_string();
     assert!(!statuses.contains("FAILED"), "{statuses}");
-}
-
-/// Polls until the result is the expected one.
-pub async fn until<T: PartialEq + Debug>(expected: T, mut poll: impl AsyncFnMut() -> T) {
-    let began = Instant::now();
-    loop {
-        let found = poll().await;
-        if found == expected {
-            return;
-        }
-        assert!(began.elapsed() < PATIENCE, "expected {expected:?}\nfound {found:?}");
-        pause_between_polls();
-    }
 }
 
 pub async fn create_topic(bootstrap: &str, topic: &str, configs: &[(&str, &str)]) {

@@ -7,6 +7,7 @@ use headwater_consumer::AdminClient;
 use headwater_consumer::client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, ConfigResourceKind,
 };
+use headwater_harness::wait::until_equal;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::fs::File;
@@ -74,7 +75,7 @@ async fn continue_and_replay(platform: &Platform) -> String {
     assert_columns_continue(&old.parse().unwrap(), &load_table(&worker)["metadata"]);
     // Format 5 has no gaps for its dead letters.
     let (rows, dead_letters): (Vec<_>, Vec<_>) = input_through(1).partition(|n| is_json(*n));
-    until(Ok((json!(rows.len()), dead_letters.clone())), async || verify(&worker)).await;
+    until_equal(Ok((json!(rows.len()), dead_letters.clone())), async || verify(&worker)).await;
     assert_eq!(get(&worker, "/iceberg/v1/config")["defaults"]["headwater.namespace"], "headwater");
     assert_eq!(get(&worker, "/iceberg/v1/namespaces")["namespaces"], json!([["headwater"]]));
     assert_eq!(get(&worker, NAMESPACE)["namespace"], json!(["headwater"]));
@@ -84,9 +85,9 @@ async fn continue_and_replay(platform: &Platform) -> String {
     // This mode takes any bytes. The worker refuses a replay until the connector has it.
     set_mode(&running.broker(), "key_value").await;
     let dead_letters = dead_letters.len();
-    until(Ok(json!([dead_letters, 0, 0])), async || replay(&worker)).await;
-    until(Ok(json!([0, dead_letters, 0])), async || replay(&worker)).await;
-    until(Ok((json!(input_through(1).count()), Vec::new())), async || verify(&worker)).await;
+    until_equal(Ok(json!([dead_letters, 0, 0])), async || replay(&worker)).await;
+    until_equal(Ok(json!([0, dead_letters, 0])), async || replay(&worker)).await;
+    until_equal(Ok((json!(input_through(1).count()), Vec::new())), async || verify(&worker)).await;
     let table = load_table(&worker);
     assert_eq!(count_rows(&table), Some(input_through(1).count()));
     stop(running);
@@ -126,7 +127,7 @@ async fn run_round(running: &mut Running, round: i64) {
         assert_no_connector_failed(&worker);
         count_rows(&load_table(&worker))
     };
-    until(Some(rows.len()), count).await;
+    until_equal(Some(rows.len()), count).await;
     let found = records(&broker, "orders.iceberg-dlq").await;
     let found = Vec::from_iter(found.iter().map(|it| it.value_as::<String>().unwrap()));
     assert_eq!(found, Vec::from_iter(dead_letters.into_iter().map(value)));

@@ -1,6 +1,7 @@
 //! Three nodes on this machine, set up by the blocks of `docs/operating/production.md`. Each host becomes a loopback address.
 
-use crate::child::TimeLimited;
+use headwater_harness::child::TimeLimited;
+use headwater_harness::wait::block_until;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -27,12 +28,9 @@ pub fn host(node: usize) -> String {
 }
 
 /// Polls until `attempt` succeeds, and gives the time that it has taken.
-pub fn eventually(mut attempt: impl FnMut() -> Result<(), String>) -> Duration {
+pub fn eventually(attempt: impl FnMut() -> Result<(), String>) -> Duration {
     let began = Instant::now();
-    while let Err(obstacle) = attempt() {
-        assert!(began.elapsed() < PATIENCE, "{obstacle}");
-        std::thread::park_timeout(PAUSE);
-    }
+    block_until(attempt);
     began.elapsed()
 }
 

@@ -2,13 +2,12 @@
 
 use super::client::{Client, when_ready};
 use super::{ASKED_BYTES_MAX, Shape};
-use crate::child::pause_between_polls;
 use crate::support::{PATIENCE, Running, ask};
+use headwater_harness::wait::block_until;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Instant;
 
 /// The topic that the tenant reads, and the one that it writes.
 const TOPIC: &str = "svc";
@@ -375,9 +374,5 @@ fn used_bytes(address: &str, budget: &str) -> usize {
 }
 
 fn until(goal: &str, mut is_reached: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_reached() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain for {goal}");
-        pause_between_polls();
-    }
+    block_until(|| if !is_reached() { Err(format!("waited in vain for {goal}")) } else { Ok(()) });
 }

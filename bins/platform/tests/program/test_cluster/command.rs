@@ -2,13 +2,13 @@
 //! `packaging/check/manual/test_command.py` covers the terminal.
 
 use super::entries;
-use crate::child::{Process, TimeLimited, pause_between_polls, reset_sighup_for_children};
 use crate::support::{PATIENCE, finish, program};
+use headwater_harness::child::{Process, TimeLimited, reset_sighup_for_children};
+use headwater_harness::wait::block_until;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read};
 use std::process::{ChildStdout, Command, Stdio};
-use std::time::Instant;
 use tempfile::TempDir;
 
 /// The script finds the program in `$0`.
@@ -156,11 +156,7 @@ fn no_process_outlives_the_program() {
         let (process, _output, _) = start(script(&temporary, options, text));
         process.signal(Signal::KILL);
         assert_eq!(process.output().status.code(), None);
-        let began = Instant::now();
-        while entries(&temporary) > 0 {
-            assert!(began.elapsed() < PATIENCE, "the directory stays");
-            pause_between_polls();
-        }
+        block_until(|| if entries(&temporary) > 0 { Err("the directory stays") } else { Ok(()) });
     }
     // With a terminal, the command shares the program's process group.
     if std::fs::File::open("/dev/tty").is_err() {

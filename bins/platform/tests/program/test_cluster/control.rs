@@ -1,8 +1,8 @@
 //! The control socket, and a cluster without a pipe as its input.
 
 use super::{Cluster, entries};
-use crate::child::TimeLimited;
 use crate::support::program;
+use headwater_harness::child::TimeLimited;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::Shutdown;

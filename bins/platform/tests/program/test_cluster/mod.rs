@@ -6,11 +6,11 @@ mod fields;
 mod options;
 mod seeded;
 
-use crate::child::{Process, RUN_TIME_MAX, TimeLimited};
 use crate::support::{PATIENCE, ask, finish, program};
 use headwater_client::AdminClient;
 use headwater_client::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, StartAt};
+use headwater_harness::child::{Process, RUN_TIME_MAX, TimeLimited};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Lines, Write};

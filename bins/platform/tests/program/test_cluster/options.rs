@@ -1,10 +1,10 @@
 //! Ports, ids, security and services, and starts that fail.
 
 use super::{Cluster, entries};
-use crate::child::TimeLimited;
 use crate::support::{ask, finish, program};
 use headwater_broker::internal::testing::Port;
 use headwater_broker::testing::TestCluster;
+use headwater_harness::child::TimeLimited;
 use headwater_producer::{Producer, Record};
 use serde_json::{Value, json};
 use std::net::TcpListener;

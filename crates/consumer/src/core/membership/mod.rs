@@ -1,6 +1,6 @@
 //! Membership in a streams group (KIP-1071).
 //!
-//! The caller of a [`StreamsMember`] waits until `due_ms`, sends `request` through [`calls`](crate::calls), and passes
+//! The caller of a [`StreamsMember`] waits until `due_ms`, sends `request` through `calls`, and passes
 //! the outcome to `handle_response`. Only one request is in flight at a time. `crate::membership` has the classic
 //! protocol.
 

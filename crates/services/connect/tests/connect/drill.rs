@@ -136,7 +136,7 @@ async fn a_leader_refuses_the_changes_that_a_stranger_forwards() {
     let stranger = vec![mark.clone(), ("headwater-sender", "of-a-copy".to_owned())];
     assert_eq!(call_with(&leader, stranger, line, Json::Null).await.0, 409);
     assert_eq!(ask(&leader, "GET /connectors").await, json!(["a"]));
-    // A released follower does not name itself.
+    // A request that names no sender counts as a client's.
     assert_eq!(call_with(&leader, vec![mark], line, Json::Null).await.0, 204);
     leader.shutdown().await;
 }

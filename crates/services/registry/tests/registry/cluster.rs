@@ -139,6 +139,6 @@ async fn a_leader_refuses_the_changes_that_a_stranger_forwards() {
     let (status, answer) = call_with(&leader, stranger, line, schema("a")).await;
     assert!(status == 500 && answer.to_string().contains("not in this group"), "{answer}");
     assert_eq!(get(&leader, "/subjects").await.1, json!([]));
-    // A released follower does not name itself.
+    // A request that names no sender counts as a client's.
     assert_eq!(call_with(&leader, vec![mark], line, schema("a")).await.1["id"], 1);
 }

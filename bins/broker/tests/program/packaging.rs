@@ -1,11 +1,6 @@
 //! The files in `packaging/` start the broker as they promise.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
-#[path = "../../cli/tests/shared/child.rs"]
-mod child;
-
-use crate::child::TimeLimited;
+use headwater_harness::child::TimeLimited;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 

@@ -1,13 +1,14 @@
 //! The brokers that write a scenario, and those that continue from it.
 
-use crate::child::{Process, TimeLimited, pause_between_polls};
 use headwater_broker::testing::TestBroker;
+use headwater_harness::child::{Process, TimeLimited};
+use headwater_harness::wait::block_until;
 use headwater_producer::{BlockingTransactionalProducer, ProducerConfig, Record};
 use serde_json::Value;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// The archives that have the scenarios.
@@ -45,7 +46,7 @@ pub fn archives() -> impl Iterator<Item = TempDir> {
 pub fn archives_since(first: u32) -> impl Iterator<Item = TempDir> {
     assert!(FORMATS.contains(&first));
     let formats = FORMATS.into_iter().filter(move |format| *format >= first);
-    formats.map(|format| crate::unpack(format, "killed").0)
+    formats.map(|format| crate::old_data::unpack(format, "killed").0)
 }
 
 /// A broker and its command line. Dropping it kills the broker.
@@ -147,15 +148,13 @@ impl Node {
     /// Repeats a command until its exit code and its output are the expected ones.
     #[track_caller]
     pub fn wait_until(&self, line: &str, is_expected: impl Fn(i32, &str) -> bool) {
-        let began = Instant::now();
-        loop {
+        block_until(|| {
             let (code, out, errors) = self.run(line, "");
             if is_expected(code, &out) {
-                return;
+                return Ok(());
             }
-            assert!(began.elapsed() < PATIENCE, "{line}: {out}{errors}");
-            pause_between_polls();
-        }
+            Err(format!("{line}: {out}{errors}"))
+        });
     }
 
     /// Waits until a topic's committed records are exactly these, each as `OFFSET=VALUE,`.

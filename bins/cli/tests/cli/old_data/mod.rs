@@ -4,14 +4,11 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-#[path = "shared/child.rs"]
-mod child;
-#[path = "old_data/mod.rs"]
 mod scenarios;
 
-use child::TimeLimited;
 use headwater_broker::testing::{TestCluster, verify_log_dir};
 use headwater_broker::{Broker, ServerConfig};
+use headwater_harness::child::TimeLimited;
 use headwater_log::{DiskOptions, LogDir, LogDirOptions, RealDisk};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_types::{BrokerId, Uuid};
@@ -305,7 +302,7 @@ fn format_1_grows_to_three_nodes_while_a_producer_writes() {
     let wait_for_new_records = || {
         acknowledgements.try_iter().for_each(drop);
         for _ in 0..3 {
-            acknowledgements.recv_timeout(child::RUN_TIME_MAX).unwrap();
+            acknowledgements.recv_timeout(headwater_harness::child::RUN_TIME_MAX).unwrap();
         }
     };
     wait_for_new_records();

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
-#[path = "../../cli/tests/shared/child.rs"]
-mod child;
+mod packaging;
 
-use crate::child::{Process, RUN_TIME_MAX, TimeLimited, reset_sighup_for_children};
 use headwater_broker::testing::verify_log_dir;
+use headwater_harness::child::{Process, RUN_TIME_MAX, TimeLimited, reset_sighup_for_children};
+use headwater_harness::wait::block_until;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -551,8 +551,7 @@ fn more_partitions_than_open_files_accept_records() {
             running = start(&mut command);
         }
         let mut left: Vec<u32> = (0..300).collect();
-        // The child's time limit also ends this loop.
-        while !left.is_empty() {
+        block_until(|| {
             for (partition, error, offset) in produce(&running, &std::mem::take(&mut left)) {
                 match error {
                     // A retry can add a duplicate, so the offset may be higher.
@@ -562,8 +561,8 @@ fn more_partitions_than_open_files_accept_records() {
                     _ => panic!("round {round}, partition {partition}: error {error}"),
                 }
             }
-            child::pause_between_polls();
-        }
+            left.is_empty()
+        });
     }
     assert_eq!(running.stop(Signal::TERM), Some(0));
 }

@@ -3,7 +3,6 @@
 //! A watchdog kills a child that runs for too long. That closes the child's pipes and sockets, so it also ends a test's
 //! blocking reads and writes.
 
-#![allow(dead_code, reason = "each test program uses a part")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "helpers of tests")]
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
@@ -19,7 +18,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The limit for a child's whole run. Only a failing test reaches it.
 pub const RUN_TIME_MAX: Duration = Duration::from_secs(600);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Every version of macOS allows this many.
 const OPEN_FILES: u64 = 10_240;
 
@@ -156,9 +154,4 @@ pub fn raise_open_files_limit() {
     if limit.current.is_some_and(|current| current < wanted) {
         setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit }).unwrap();
     }
-}
-
-/// Keeps a polling loop from using a whole core.
-pub fn pause_between_polls() {
-    thread::park_timeout(POLL_INTERVAL);
 }

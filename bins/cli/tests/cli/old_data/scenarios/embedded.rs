@@ -2,7 +2,7 @@
 //! trimmed to the middle of a batch.
 
 use super::support::archives_since;
-use crate::child::TimeLimited;
+use headwater_harness::child::TimeLimited;
 use headwater_log::{EmbeddedLog, EmbeddedOptions};
 use std::ops::Range;
 use std::path::Path;
