@@ -7,10 +7,8 @@ use crate::support::*;
 use headwater_connector::testing::Server;
 use headwater_harness::wait::block_until;
 use serde_json::{Value, json};
-use std::time::Duration;
 use tempfile::TempDir;
 
-const POLL_PAUSE: Duration = Duration::from_millis(100);
 const AVRO: &str = "'key.converter'='AvroConverter', 'value.converter'='AvroConverter'";
 const UNWRAP: &str = "'transforms'='a', 'transforms.a.type'='ExtractNewRecordState'";
 

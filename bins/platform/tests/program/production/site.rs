@@ -10,8 +10,6 @@ use tempfile::TempDir;
 
 const PAGE: &str = include_str!("../../../../../docs/operating/production.md");
 pub const NODES: [usize; 3] = [1, 2, 3];
-/// Only a failing test waits for this long.
-const PATIENCE: Duration = Duration::from_secs(300);
 pub const PAUSE: Duration = Duration::from_millis(250);
 
 /// The code blocks of a numbered step.
