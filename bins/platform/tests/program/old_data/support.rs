@@ -45,6 +45,7 @@ pub struct Platform {
     program: OsString,
     directory: TempDir,
     /// The archive that has filled the directory.
+    #[cfg_attr(not(all(target_os = "linux", feature = "iceberg")), expect(dead_code))]
     pub format: Option<u32>,
 }
 

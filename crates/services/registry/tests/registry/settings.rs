@@ -1,7 +1,9 @@
 //! Confluent's settings.
 
-use crate::{broker, call, call_with, config, get, schema, start};
+use crate::{broker, call, config, get, schema, start};
 use serde_json::json;
+use std::io::Write;
+use std::net::TcpStream;
 
 #[test]
 fn a_setting_that_cannot_be_honoured_refuses_the_start_by_its_name() {
@@ -66,8 +68,19 @@ async fn only_franz_go_gets_the_code_409_for_an_incompatible_schema() {
     let register = "POST /subjects/a/versions";
     assert_eq!(call(&registry, register, schema("A")).await.0, 200);
     for (agent, code) in [("curl/8", 40901), ("franz-go", 409)] {
-        let headers = vec![("user-agent", agent.to_owned())];
-        let (status, answer) = call_with(&registry, headers, register, schema("B")).await;
-        assert_eq!((status, &answer["error_code"]), (409, &json!(code)), "{answer}");
+        // Our HTTP client would send its own name first.
+        let (url, body) = (registry.url(), schema("B").to_string());
+        let address = url.trim_start_matches("http://");
+        let mut stream = TcpStream::connect(address).unwrap();
+        write!(
+            stream,
+            "{register} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: {agent}\r\nConnection: close\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .unwrap();
+        let response = std::io::read_to_string(stream).unwrap();
+        assert!(response.starts_with("HTTP/1.1 409"), "{response}");
+        assert!(response.contains(&format!(r#""error_code":{code},"#)), "{response}");
     }
 }
