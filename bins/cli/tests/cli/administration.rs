@@ -17,10 +17,6 @@ fn start<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> (TestBro
 fn the_list_of_features_shows_a_pending_raise_and_one_command_ends_it() {
     let (_broker, desk) = start([("version.raise.delay.ms", "-1")]);
     let listed = || desk.ok("feature list", "");
-    // Another active controller would not see this node's file.
-    let in_file = listed();
-    assert!(in_file.contains("at 1 only while that node is the active controller"), "{in_file}");
-    desk.ok(in_file.split('`').nth(1).unwrap().strip_prefix("headwater ").unwrap(), "");
     assert!(listed().contains("version.raise.delay.ms holds headwater.version at 1."));
     desk.ok("config alter --cluster --set version.raise.delay.ms=86400000", "");
     let pending = listed();

@@ -12,8 +12,7 @@ use headwater_metadata::command::{Command, InitializeCluster, LoseDirectories, R
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
 use headwater_metadata::decide::{Policy, capacity_features};
 use headwater_metadata::image::{Endpoint, FeatureRange};
-use headwater_metadata::version;
-use headwater_metadata::version::LEADER_TRANSFER;
+use headwater_metadata::version::{self, LEADER_TRANSFER, RAISE_DELAY, RAISE_HOLD};
 use headwater_types::topics::DEFAULT_REPLICATION_FACTOR_MAX;
 use headwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -369,17 +368,18 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
         let range = FeatureRange { min_level: feature.min_level, max_level: feature.max_level };
         (feature.name.to_owned(), range)
     });
-    let transfers = (LEADER_TRANSFER.to_owned(), FeatureRange { min_level: 0, max_level: 1 });
+    let flag = |name: &str| (name.to_owned(), FeatureRange { min_level: 0, max_level: 1 });
+    let mut flags = vec![flag(LEADER_TRANSFER)];
+    if Layers::at_start(node.server()).text(RAISE_DELAY).is_some_and(|it| it.trim() == "-1") {
+        flags.push(flag(RAISE_HOLD));
+    }
     let working = node.log_dirs().iter().filter(|dir| !dir.has_failed());
     RegisterBroker {
         broker: node.me(),
         cluster_id: None,
         incarnation_id,
         endpoints,
-        features: supported
-            .chain([transfers])
-            .chain(capacity_features(&node.view().settings))
-            .collect(),
+        features: supported.chain(flags).chain(capacity_features(&node.view().settings)).collect(),
         rack: node.server().rack.clone(),
         log_dirs: working.map(|dir| dir.id()).collect(),
         fenced: false,

@@ -11,6 +11,10 @@ pub const FEATURE: &str = "headwater.version";
 /// The setting that delays or holds back the automatic raise to the newest level.
 pub const RAISE_DELAY: &str = "version.raise.delay.ms";
 
+/// A broker registers this feature if its own file holds the level back, because the active controller cannot read that
+/// file. It is never finalised.
+pub const RAISE_HOLD: &str = "headwater.version.hold";
+
 /// The lowest level. A new cluster starts here if one of its first voters is older, or if [`RAISE_DELAY`] holds it back.
 pub const FIRST: i16 = 1;
 

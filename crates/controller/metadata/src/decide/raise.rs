@@ -8,7 +8,7 @@
 use super::{Decision, Emitter, Policy, features};
 use crate::command::{CommandError, CommandReply};
 use crate::image::{BrokerImage, ConfigResource, Image, MemberImage};
-use crate::version::{self, RAISE_DELAY};
+use crate::version::{self, RAISE_DELAY, RAISE_HOLD};
 use headwater_types::BrokerId;
 use std::time::Duration;
 
@@ -129,8 +129,15 @@ fn delay(image: &Image, policy: &Policy) -> Option<Duration> {
         (None, Some(at_start)) => parse(&at_start)?,
         (None, None) => parse(&policy.configs.default_value(&cluster, RAISE_DELAY)?)?,
     };
-    for text in image.brokers().filter_map(|one| set(&ConfigResource::broker(one.id))) {
-        longest = longest.max(parse(text)?);
+    for broker in image.brokers() {
+        match set(&ConfigResource::broker(broker.id)) {
+            Some(text) => longest = longest.max(parse(text)?),
+            // A dynamic value replaces the one in the broker's file.
+            None if set(&cluster).is_none() && broker.features.contains_key(RAISE_HOLD) => {
+                return None;
+            }
+            None => {}
+        }
     }
     Some(longest)
 }

@@ -194,6 +194,19 @@ fn the_setting_of_the_cluster_or_of_one_broker_holds_the_level_and_restarts_the_
 }
 
 #[test]
+fn the_file_of_any_broker_holds_the_level_until_a_dynamic_value_replaces_it() {
+    for resource in [ConfigResource::all_brokers(), ConfigResource::broker(BrokerId(2))] {
+        let mut cluster = Cluster::at(version::MEMBERS);
+        let features = [version::FEATURE, version::RAISE_HOLD];
+        let features = features.map(|name| (name.into(), version::SUPPORTED)).into();
+        cluster.run(Command::RegisterBroker(RegisterBroker { features, ..broker(2) }));
+        assert_eq!(cluster.pass_minutes(2 * DAY_MINUTES), RaiseStatus::Held);
+        cluster.set_delay(&resource, Some("86400000"));
+        cluster.assert_rises_after(DAY_MINUTES);
+    }
+}
+
+#[test]
 fn the_longest_delay_counts() {
     let mut cluster = Cluster::at(version::MEMBERS);
     cluster.set_delay(&ConfigResource::all_brokers(), Some("600000"));

@@ -7,9 +7,7 @@ use crate::options::{Format, Global};
 use crate::output::{Table, print};
 use crate::time::span;
 use clap::{Args, Subcommand};
-use headwater_client::admin::{
-    ConfigResource, ConfigSource, DescribeConfigs, UpdateFeatures, UpgradeType,
-};
+use headwater_client::admin::{ConfigResource, DescribeConfigs, UpdateFeatures, UpgradeType};
 use headwater_client::{AdminClient, BrokerVersions};
 use headwater_metadata::version::{FEATURE, RAISE_DELAY};
 use serde::Serialize;
@@ -149,17 +147,9 @@ async fn raise_note(admin: &AdminClient, features: &[Feature]) -> Option<String>
         return None;
     }
     let delays = raise_delays(admin).await.unwrap_or_default();
-    let mut holds = delays.iter().filter(|(delay_ms, _)| *delay_ms < 0).peekable();
-    let is_held_somewhere = holds.peek().is_some();
-    let state = if holds.any(|(_, source)| *source != ConfigSource::StaticBroker) {
+    let state = if delays.iter().any(|delay_ms| *delay_ms < 0) {
         format!("{RAISE_DELAY} holds {FEATURE} at {level}.")
-    } else if is_held_somewhere {
-        format!(
-            "{RAISE_DELAY} in a node's file holds {FEATURE} at {level} only while that node is the active controller.\n\
-             `headwater config alter --cluster --set {RAISE_DELAY}=-1` holds it on all nodes."
-        )
-    } else if let Some(delay_ms) = delays.iter().map(|(delay_ms, _)| delay_ms.unsigned_abs()).max()
-    {
+    } else if let Some(delay_ms) = delays.iter().map(|delay_ms| delay_ms.unsigned_abs()).max() {
         format!(
             "{FEATURE} rises to {newest} by itself, once all nodes have run this release for {}.",
             span(delay_ms / 1_000)
@@ -172,8 +162,8 @@ async fn raise_note(admin: &AdminClient, features: &[Feature]) -> Option<String>
     ))
 }
 
-/// The setting in milliseconds and its source, of each broker that knows it and lets the caller read it.
-async fn raise_delays(admin: &AdminClient) -> Option<Vec<(i64, ConfigSource)>> {
+/// The setting in milliseconds, of each broker that knows it and lets the caller read it.
+async fn raise_delays(admin: &AdminClient) -> Option<Vec<i64>> {
     let brokers = admin.describe_cluster(Default::default()).await.ok()?.brokers;
     let names = || Some(vec![RAISE_DELAY.to_owned()]);
     let resources = brokers.iter().map(|it| (ConfigResource::broker(it.id), names())).collect();
@@ -182,7 +172,7 @@ async fn raise_delays(admin: &AdminClient) -> Option<Vec<(i64, ConfigSource)>> {
     let mut delays = Vec::new();
     for entry in described.into_values().flatten().flatten() {
         if let Some(Ok(delay_ms)) = entry.value.as_deref().map(|text| text.trim().parse()) {
-            delays.push((delay_ms, entry.source));
+            delays.push(delay_ms);
         }
     }
     Some(delays)

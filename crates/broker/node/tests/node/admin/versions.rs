@@ -294,3 +294,15 @@ fn members_and_features() {
         );
     }
 }
+
+#[test]
+fn a_broker_registers_the_hold_in_its_file() {
+    use headwater_metadata::version::{RAISE_DELAY, RAISE_HOLD};
+    for (delay, is_held) in [("-1", true), ("0", false)] {
+        let settings = vec![(RAISE_DELAY, delay)];
+        let broker = Broker::start_with(Options { settings, ..Options::default() });
+        let incarnation = headwater_types::Uuid([1; 16]);
+        let registration = headwater_node::start::registration(&broker.node, vec![], incarnation);
+        assert_eq!(registration.features.iter().any(|(name, _)| name == RAISE_HOLD), is_held);
+    }
+}
