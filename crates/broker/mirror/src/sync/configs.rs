@@ -292,7 +292,7 @@ pub(super) async fn copy(pass: &Pass<'_>, topics: &[MirrorTopic], findings: &mut
     let (all, is_reverse) =
         (read(pass, names, false, findings).await, pass.mirror.settings.is_reverse());
     alter(pass, topics, findings, |name, own| Some(all.get(name)?.changes(own))).await;
-    // An older controller rejects these, which must not hold up the others.
+    // The controller may reject a table's configs, which must not hold up the others.
     alter(pass, topics, findings, |name, own| Some(all.get(name)?.table_changes(own, is_reverse)))
         .await;
 }

@@ -96,7 +96,7 @@ impl Node {
             measurement.request_share_states(self, out, &take);
             let take = move |bounds| take(LagResponse(Response::Leader(bounds)));
             measurement.bounds =
-                log_bounds::from_leaders(self, &Arc::new(measurement.query()), now, out, take);
+                log_bounds::from_leaders(self, &measurement.query(), now, out, take);
         }
         measurement
     }

@@ -42,14 +42,14 @@ pub(super) type Bounds = BTreeMap<TopicPartition, LogBounds>;
 /// Returns the bounds of the partitions that this broker leads. Calls `take` later with each other leader's response.
 pub(super) fn from_leaders(
     node: &Node,
-    query: &Arc<Query>,
+    query: &Query,
     now: Now,
     out: &mut Outbox,
     take: impl Fn(Bounds) + Clone + Send + 'static,
 ) -> Bounds {
     let (view, mut local) = (node.view(), Vec::new());
     let mut remote: BTreeMap<BrokerId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-    for (id, &committed) in query.iter() {
+    for (id, &committed) in query {
         let Some(topic) = view.image.topic(id.topic) else { continue };
         let Some(partition) = topic.partition(id.partition) else { continue };
         let Some(leader) = partition.leader else { continue };
@@ -75,10 +75,10 @@ pub(super) fn from_leaders(
         let topics = topics.collect();
         let mut request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
         mark_lag_query(&mut request.unknown_tagged_fields);
-        let (take, query) = (take.clone(), Arc::clone(query));
-        let done: PeerCallback = Box::new(move |node, response, now, out| {
+        let take = take.clone();
+        let done: PeerCallback = Box::new(move |node, response, _, _| {
             if let Ok(PeerResponse::ListOffsets(response)) = response {
-                take(read(node, &query, &response, now, out));
+                take(read(&node.view(), &response));
             }
         });
         let to = (leader, PeerConnection::ConsumerLag);
@@ -106,31 +106,18 @@ pub(super) fn from_replicas(view: &View, query: &Query, now: Now, out: &mut Outb
     known.collect()
 }
 
-/// During a rolling upgrade, an older leader takes the query for a consumer's request. An in-sync replica on this broker
-/// then has the bounds.
-fn read(
-    node: &Node,
-    query: &Query,
-    response: &ListOffsetsResponse,
-    now: Now,
-    out: &mut Outbox,
-) -> Bounds {
-    let (view, mut all, mut local) = (node.view(), Bounds::new(), Query::new());
+/// The bounds in a leader's response.
+fn read(view: &View, response: &ListOffsetsResponse) -> Bounds {
+    let mut all = Bounds::new();
     for answer in &response.topics {
         let Some(topic) = view.image.topic_named(&answer.name) else { continue };
         for one in &answer.partitions {
-            let id =
-                TopicPartition { topic: topic.id, partition: PartitionIndex(one.partition_index) };
             if let Some(bounds) = LogBounds::find_in(&one.unknown_tagged_fields) {
-                all.insert(id, bounds);
-            } else if [0, ErrorCode::TopicAuthorizationFailed.code()].contains(&one.error_code)
-                && topic.partition(id.partition).is_some_and(|it| it.isr.contains(&node.me()))
-            {
-                local.extend(query.get_key_value(&id));
+                let partition = PartitionIndex(one.partition_index);
+                all.insert(TopicPartition { topic: topic.id, partition }, bounds);
             }
         }
     }
-    all.extend(from_replicas(&view, &local, now, out));
     all
 }
 
