@@ -119,7 +119,9 @@ def eventually(check: Callable[[], T], seconds: float = PATIENCE_S, pause_s: flo
             left_s = end - time.monotonic()
             if left_s < 0:
                 raise
-        time.sleep(min(max(pause_s, 10 * (time.thread_time() - began)), left_s))
+        # A pause below the default belongs to a measurement, and stays as it is.
+        cost_s = 10 * (time.thread_time() - began) if pause_s >= PAUSE_S else 0
+        time.sleep(min(max(pause_s, cost_s), left_s))
 
 
 async def eventually_async(check):

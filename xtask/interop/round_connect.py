@@ -1,6 +1,6 @@
 """Kafka Connect copies a growing file exactly once while its worker and a node are killed."""
 
-from harness import case, main
+from harness import PATIENCE_S, case, main
 from java_tools import script
 from processes import port_of, send, write_properties
 from systems import Input, System, committed, new_topic
@@ -29,7 +29,7 @@ def a_file_source_survives_kills():
         worker = System(cluster, [script("connect-distributed"), worker_settings(cluster)], lambda: committed(cluster, name))
         worker.wait_until(lambda: send(REST_PORT, "PUT /connectors/lines/config", {
             "connector.class": "FileStreamSource", "file": str(file), "topic": name, "exactly.once.support": "required",
-            "transaction.boundary": "interval", "transaction.boundary.interval.ms": "2000"}))
+            "transaction.boundary": "interval", "transaction.boundary.interval.ms": "2000"}, PATIENCE_S))
         worker.wait_for_progress()
         worker.kill_in_a_transaction()
         worker.start()

@@ -201,7 +201,7 @@ class Pipelines:
     def wait(self, check, *arguments) -> None:
         try:
             self.watch.wait_until(lambda: check(*arguments))
-        except (AssertionError, Broken) as error:
+        except (AssertionError, Broken, RuntimeError) as error:
             say(f"{error}\nthe statuses: {self.workers[0].call('GET /connectors?expand=status')}")
             raise
 

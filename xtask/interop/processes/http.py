@@ -41,8 +41,8 @@ class Endpoint:
         return json.loads(text)
 
 
-def send(port: int, request: str, body: object = None) -> Any:
+def send(port: int, request: str, body: object = None, seconds: float = LONG_PATIENCE_S) -> Any:
     """Gives the JSON of any successful answer to a request such as `GET /connectors`."""
-    status, text = Endpoint(port, JSON).send(request, body, LONG_PATIENCE_S)
+    status, text = Endpoint(port, JSON).send(request, body, seconds)
     assert 200 <= status < 300, f"{request}: {status} {text}"
     return json.loads(text or "null")

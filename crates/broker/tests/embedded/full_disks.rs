@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::print_stdout, reason = "tests")]
 
-use crate::mirror::support::{COMMITTED, Pair, Side, broker, same, three_brokers};
+use crate::mirror::support::{COMMITTED, Pair, Side, WAIT_MAX, broker, same, three_brokers};
 use headwater_broker::internal::testing::set_disk_size;
 use headwater_broker::testing::{ErrorCode, TestCluster};
 use headwater_client::admin::{
@@ -123,9 +123,11 @@ impl World {
                 starts.into_values().next().unwrap().unwrap();
             }
         }
-        try_until(async || same(dirs.iter().find(|dir| used_bytes(dir) > DISK_BYTES / 2), None))
-            .await
-            .unwrap();
+        try_until(WAIT_MAX, async || {
+            same(dirs.iter().find(|dir| used_bytes(dir) > DISK_BYTES / 2), None)
+        })
+        .await
+        .unwrap();
         side.alter_config(RUNAWAY, "retention.ms", ConfigOperation::Delete).await;
         self.cluster.wait_until_in_sync();
     }
@@ -149,7 +151,9 @@ impl World {
         }
         // The next producer with this id starts only when all markers are committed.
         self.side.transactional().await;
-        try_until(async || self.side.has(ORDERS, COMMITTED, &self.orders).await).await.unwrap();
+        try_until(WAIT_MAX, async || self.side.has(ORDERS, COMMITTED, &self.orders).await)
+            .await
+            .unwrap();
         for _ in 0..self.draw(3) {
             self.step().await;
         }

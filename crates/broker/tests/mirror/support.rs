@@ -23,8 +23,9 @@ pub const MIRROR: &str = "old";
 pub const COMMITTED: &str = "read_committed";
 pub const UNCOMMITTED: &str = "read_uncommitted";
 
-/// The timeout for every wait in these tests. A passing test never reaches it.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The timeout for every wait in these tests. It is no longer than the timers that repeat failed work, so a test
+/// does not pass by them.
+pub const WAIT_MAX: Duration = Duration::from_secs(60);
 
 const QUICK: [(&str, &str); 6] = [
     ("auto.create.topics.enable", "false"),
@@ -277,7 +278,7 @@ impl Pair {
 
     /// Polls `check` until it succeeds.
     pub async fn until<T>(&self, goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T {
-        match try_until(check).await {
+        match try_until(WAIT_MAX, check).await {
             Ok(value) => value,
             Err(reason) => self.fail(goal, &reason).await,
         }

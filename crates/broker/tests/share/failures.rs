@@ -1,8 +1,8 @@
 //! Tests that a share acknowledgement survives a broker failure once the broker has confirmed it.
 
 use crate::share::member::{ACCEPT, Member, RELEASE};
-use crate::share::support::{Fixture, STATE_TOPIC, TOPIC};
-use headwater_harness::wait::until_value;
+use crate::share::support::{Fixture, STATE_TOPIC, TOPIC, WAIT_MAX};
+use headwater_harness::wait::try_until;
 use headwater_types::ErrorCode;
 use std::time::Duration;
 
@@ -67,7 +67,9 @@ async fn a_pruned_log_still_has_the_state() {
     let end = fixture.list_offset(STATE_TOPIC, -1).await;
     assert_eq!(fixture.list_offset(STATE_TOPIC, -2).await, 0);
     fixture.cluster.advance(Duration::from_secs(5 * 60));
-    until_value(async || fixture.list_offset(STATE_TOPIC, -2).await, |start| *start >= end).await;
+    // With a longer limit, the real time would reach the next pruning too.
+    let is_pruned = async || fixture.list_offset(STATE_TOPIC, -2).await >= end;
+    try_until(WAIT_MAX, is_pruned).await.unwrap();
     fixture.cluster.broker(1).restart();
     assert!(fixture.list_offset(STATE_TOPIC, -2).await >= end);
     finish(&fixture).await;

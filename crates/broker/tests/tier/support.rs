@@ -1,6 +1,6 @@
 //! Test helpers that write to, read from and administer one tiered topic.
 
-use crate::mirror::support::{CheckResult, Settings, Side, UNCOMMITTED, same};
+use crate::mirror::support::{CheckResult, Settings, Side, UNCOMMITTED, WAIT_MAX, same};
 use crate::tier::bucket::Bucket;
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
@@ -8,15 +8,15 @@ use headwater_client::admin::{
 };
 use headwater_client::internal::http::Call;
 use headwater_consumer::{Consumer, StartAt};
-use headwater_harness::wait::wait_for;
+use headwater_harness::wait::try_until;
 use headwater_operations::tier;
 use headwater_types::BrokerId;
 use std::ops::Range;
 
-/// [`wait_for`] with one type of error, so that a check can use `?`.
-#[track_caller]
-pub fn until<T>(goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> impl Future<Output = T> {
-    wait_for(goal, check)
+/// Waits for at most [`WAIT_MAX`].
+pub async fn until<T>(goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T {
+    let outcome = try_until(WAIT_MAX, check).await;
+    outcome.unwrap_or_else(|reason| panic!("the test has waited in vain for {goal}: {reason}"))
 }
 
 pub const TOPIC: &str = "clicks";

@@ -47,8 +47,13 @@ impl<T, E: Display> Outcome for Result<T, E> {
     }
 }
 
-/// Repeats `check` until it succeeds. After [`PATIENCE`] it returns the last reason, also if a check hangs.
-pub async fn try_until<O: Outcome>(mut check: impl AsyncFnMut() -> O) -> Result<O::Value, String> {
+/// Repeats `check` until it succeeds. After `limit` it returns the last reason, also if a check hangs.
+///
+/// A test needs a limit of its own if a slower timer of the product would reach the same state within [`PATIENCE`].
+pub async fn try_until<O: Outcome>(
+    limit: Duration,
+    mut check: impl AsyncFnMut() -> O,
+) -> Result<O::Value, String> {
     let mut reason = "the first check has not ended".to_owned();
     let checks = async {
         loop {
@@ -59,7 +64,7 @@ pub async fn try_until<O: Outcome>(mut check: impl AsyncFnMut() -> O) -> Result<
             tokio::time::sleep(PAUSE).await;
         }
     };
-    let outcome = tokio::time::timeout(PATIENCE, checks).await;
+    let outcome = tokio::time::timeout(limit, checks).await;
     outcome.map_err(|_| reason)
 }
 
@@ -76,7 +81,7 @@ pub fn wait_for<O: Outcome>(
     check: impl AsyncFnMut() -> O,
 ) -> impl Future<Output = O::Value> {
     let caller = Location::caller();
-    async move { try_until(check).await.unwrap_or_else(|reason| fail(caller, goal, &reason)) }
+    async move { try_until(PATIENCE, check).await.unwrap_or_else(|reason| fail(caller, goal, &reason)) }
 }
 
 /// Repeats `read` until its value is the wanted one, and returns that.
@@ -150,7 +155,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_check_that_hangs_ends_the_wait() {
-        let outcome = try_until(async || std::future::pending::<bool>().await).await;
+        let outcome = try_until(PATIENCE, async || std::future::pending::<bool>().await).await;
         assert_eq!(outcome, Err("the first check has not ended".to_owned()));
     }
 }

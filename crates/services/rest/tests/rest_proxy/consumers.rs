@@ -1,7 +1,7 @@
 //! The consumer instances of version 2.
 
 use crate::support::*;
-use headwater_harness::wait::until;
+use headwater_harness::wait::{try_until, until};
 use headwater_settings::{Memory, Servers};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -232,11 +232,13 @@ async fn instances_are_bounded_and_forgotten_ones_expire() {
     let settings = [("bootstrap.servers", &*brokers), ("consumer.instance.timeout.ms", "300")];
     let hasty = Site::with(properties(&settings), Vec::new()).await;
     let one = hasty.instance(json!({})).await;
-    until(async || {
+    // The default timeout of an instance must not end this wait.
+    try_until(PATIENCE, async || {
         let (_, page) = hasty.send("GET", "/metrics", &[], "").await;
         page.contains("\nheadwater_rest_consumer_instances 0\n").then_some(())
     })
-    .await;
+    .await
+    .unwrap();
     assert_eq!(hasty.refused("GET", &format!("{one}/records"), Value::Null).await, 40403);
 }
 

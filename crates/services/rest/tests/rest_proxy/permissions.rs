@@ -4,7 +4,7 @@ use crate::secured::*;
 use crate::support::*;
 use headwater_client::acl::Operation::*;
 use headwater_client::acl::Resource;
-use headwater_harness::wait::until;
+use headwater_harness::wait::{try_until, until};
 use headwater_http::testing::{OpenPost, basic, check_routes};
 use headwater_rest::ROUTES;
 use serde_json::Value::Null;
@@ -210,11 +210,13 @@ async fn an_instance_stops_without_its_acls_and_loses_no_record() {
 
     site.revoke(Read, group("g")).await;
     site.denies("GET", &records, Null, "READ on the group g").await;
-    until(async || {
+    // The default timeout of an instance must not end this wait.
+    try_until(PATIENCE, async || {
         let (_, page) = site.send("GET", "/metrics", &[], "").await;
         page.contains("\nheadwater_rest_consumer_instances 0\n").then_some(())
     })
-    .await;
+    .await
+    .unwrap();
     site.log_in(ROOT);
     assert!(site.committed().await.as_i64().is_some_and(|offset| offset < 3));
 }
