@@ -2,8 +2,8 @@
 
 use super::{chore, keep_only, script, step};
 use crate::commands::{self, cargo};
-use crate::interop;
 use crate::steps::{Lane, Step};
+use crate::{interop, tidy};
 use anyhow::Result;
 use std::process::Command;
 
@@ -254,11 +254,9 @@ fn with_programs(area: Area, name: &'static str, mut command: Command) -> Result
 
 fn packaging() -> Result<Checks> {
     // Whether each library's package is complete; the other steps build what it holds.
-    let mut packages =
-        cargo(&["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"])?;
-    packages.args(
-        ["xtask", "headwater-chaos", "headwater-broker-bench"].map(|it| format!("--exclude={it}")),
-    );
+    let mut packages = cargo(&["package", "--no-verify", "--allow-dirty", "--quiet"])?;
+    let own = tidy::packages::own(&commands::metadata(false)?, &commands::root()?)?;
+    packages.args(own.iter().filter(|it| it.published).map(|it| format!("--package={}", it.name)));
     let mut steps = vec![
         step("packages", Lane::Cores, &["test build"], packages),
         step("features", Lane::Cores, &[], chore(&["features"])?),

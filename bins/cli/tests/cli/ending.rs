@@ -6,6 +6,7 @@
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_harness::child::{TimeLimited, raise_open_files_limit, reset_sighup_for_children};
+#[cfg(target_os = "linux")]
 use headwater_harness::wait::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
