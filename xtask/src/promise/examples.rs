@@ -119,7 +119,7 @@ fn programs(page: &str) -> Vec<String> {
     programs
 }
 
-/// An error is known by the first name in its message, or else by the example's `place`.
+/// One difference for each subject of each error.
 fn type_check(source: &Path, place: &str, libraries: &Libraries) -> Result<Vec<Difference>> {
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "--test", "--emit=metadata", "--error-format=json"]);
@@ -136,15 +136,25 @@ fn type_check(source: &Path, place: &str, libraries: &Libraries) -> Result<Vec<D
         let diagnostic: Value = serde_json::from_str(line).with_context(|| line.to_owned())?;
         let message = text(&diagnostic, "message")?;
         if text(&diagnostic, "level")? == "error" && !message.starts_with("aborting due to") {
-            let name = code_spans(message).next().and_then(|path| path.rsplit("::").next());
-            differences.push(Difference {
-                name: name.unwrap_or(place).to_owned(),
-                description: format!("in {place}:\n{}", text(&diagnostic, "rendered")?),
-            });
+            let description = format!("in {place}:\n{}", text(&diagnostic, "rendered")?);
+            differences.extend(subjects(message, place).into_iter().map(|name| Difference {
+                name: name.to_owned(),
+                description: description.clone(),
+            }));
         }
     }
     ensure!(output.status.success() || !differences.is_empty(), "rustc: {}", output.status);
     Ok(differences)
+}
+
+/// The items that an error is about. If it names none, the example's `place` stands for them.
+fn subjects<'a>(message: &'a str, place: &'a str) -> Vec<&'a str> {
+    let list = message.split(" in initializer of ").next().unwrap_or(message);
+    let mut names: Vec<_> = code_spans(list).filter_map(|it| it.rsplit("::").next()).collect();
+    if !message.starts_with("missing fields") && !message.starts_with("unresolved imports") {
+        names.truncate(1);
+    }
+    if names.is_empty() { vec![place] } else { names }
 }
 
 #[cfg(test)]
@@ -191,6 +201,7 @@ mod tests {
         assert_eq!(broken("Producer", "Writer"), ["Producer"]);
         assert_eq!(broken("close", "shutdown"), ["close"]);
         assert_eq!(broken("acks: i16", "acks: i16, pub linger: u64"), ["linger"]);
+        assert_eq!(broken("acks: i16", "acks: i16, pub a: u8, pub b: u8"), ["a", "b"]);
         assert_eq!(broken("u32", "u64"), ["b.md"]);
         assert_eq!(broken("pub fn check", "fn check"), ["check"]);
     }
