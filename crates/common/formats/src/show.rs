@@ -6,7 +6,6 @@
 use serde_json::value::RawValue;
 
 #[derive(Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_enums, reason = "each caller must show all of them")]
 pub enum Guess<'a> {
     Json(&'a str),
     Text(&'a str),

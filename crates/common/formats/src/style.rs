@@ -1,7 +1,5 @@
 //! The choices for the JSON of a record. The REST proxy needs other ones than the tools for people.
 
-#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "only our crates use them")]
-
 /// How a [`Codec`](crate::Codec) converts between JSON and a body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JsonStyle {

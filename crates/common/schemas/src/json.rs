@@ -3,8 +3,6 @@
 //! A registry finds a known schema by its text, so we must print a schema exactly as Jackson
 //! prints it in Confluent's registry. The parser bounds the depth, so code may recurse on a tree.
 
-#![allow(clippy::exhaustive_enums, reason = "JSON will not gain a kind of value")]
-
 mod number;
 mod parse;
 

@@ -31,7 +31,6 @@ pub trait Dialect: Clone {
 
 /// The kind of the next value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[allow(clippy::exhaustive_enums, reason = "JSON has these kinds")]
 pub enum Token {
     Null,
     Boolean,

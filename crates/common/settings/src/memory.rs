@@ -19,7 +19,6 @@ static OF_PROCESS: OnceLock<Memory> = OnceLock::new();
 
 /// A use of memory that clients control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "only our own crates use it")]
 pub enum Budget {
     /// The replicas on a broker.
     Replicas,
@@ -129,7 +128,6 @@ const OF_SERVICES: [(Budget, usize); 11] = [
 
 /// The servers that run in a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "only our own crates use it")]
 pub enum Servers {
     /// A broker alone.
     Broker,

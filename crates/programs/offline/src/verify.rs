@@ -109,7 +109,6 @@ pub struct Partition {
 
 /// A finding in a file.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// The file.
     pub file: String,

@@ -26,7 +26,6 @@ static POOLS: Mutex<BTreeMap<usize, Arc<Pools>>> = Mutex::new(BTreeMap::new());
 
 /// The position of some work in a chain of calls. It may send large bodies only to work of a lower tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "only our own crates use it")]
 pub enum Tier {
     /// The registry, Connect, and the encoding of one value.
     Low,

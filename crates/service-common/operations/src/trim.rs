@@ -8,7 +8,6 @@ use headwater_client::admin::PartitionKey;
 
 /// The reason why records cannot be deleted up to an offset.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "only the command line matches it")]
 pub enum TrimError {
     /// The offset lies beyond this end of this partition.
     BeyondEnd(PartitionKey, i64),

@@ -3,8 +3,6 @@
 //! A chain of named types can be as long as the text allows. Code that follows names must
 //! therefore use a work list or a depth bound.
 
-#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "only our codecs use it")]
-
 use crate::json::Json;
 
 /// The position of a type in [`Types`].

@@ -10,7 +10,6 @@ const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
 /// An unvalidated ACL or filter, as it appears in requests and records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "Kafka's protocol fixes the fields")]
 pub struct Fields<T> {
     /// The code of a [`ResourceType`].
     pub resource_type: i8,

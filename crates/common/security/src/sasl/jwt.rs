@@ -22,7 +22,6 @@ const MODULUS_BYTES_MIN: usize = 256;
 
 /// The issuer, the audience and the time against which [`verify_token`] checks a token.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
 pub struct ExpectedToken<'a> {
     /// The claim `iss`.
     pub issuer: &'a str,

@@ -52,7 +52,6 @@ impl ServerLogin {
 
 /// The response to an accepted message.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "a login either goes on or is done")]
 pub enum Step {
     /// The client gets these bytes, and sends another message.
     Challenge(Vec<u8>),

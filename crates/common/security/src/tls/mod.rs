@@ -36,7 +36,6 @@ pub struct TlsError(pub(crate) String);
 
 /// Where settings and files come from.
 #[derive(Clone, Copy)]
-#[expect(clippy::exhaustive_structs, reason = "only the crates of Headwater build it")]
 pub struct Sources<'a> {
     /// Gives a setting by Kafka's name.
     pub lookup: &'a dyn Fn(&str) -> Option<String>,

@@ -75,7 +75,6 @@ const WARNING_CHARS_MAX: usize = 500;
 
 /// The next chunk to read.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Request {
     /// One of the names that [`Incremental::apply`] got, or a name from the stored offset. The source checks that it
     /// still captures the table.

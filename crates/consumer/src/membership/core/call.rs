@@ -14,7 +14,6 @@ const LEAVE_LIST_FROM: i16 = 3;
 
 /// One request to the group's coordinator.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::exhaustive_enums, reason = "the classic protocol has four requests")]
 pub enum Call {
     /// The coordinator answers when all members have joined.
     Join {
@@ -43,7 +42,6 @@ pub enum Call {
 
 /// The answer to a [`Call`].
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::exhaustive_enums, reason = "the classic protocol has four requests")]
 pub enum Answer {
     /// The response to [`Call::Join`].
     Join(JoinGroupResponse),

@@ -37,7 +37,6 @@ const NO_CONTENT: [&str; 2] = [LOCK, "lost+found"];
 
 /// One of a node's `log.dirs`, or its `metadata.log.dir`.
 #[derive(Clone, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "only Headwater's own crates use it")]
 pub struct Directory {
     /// Its backup.
     pub backup: PathBuf,

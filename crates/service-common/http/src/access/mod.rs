@@ -41,7 +41,6 @@ pub const WHOAMI: Route =
 
 /// The address of a request's sender. Each handler gets it as an extension.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
 pub struct PeerAddress(pub IpAddr);
 
 /// The authorizer of a service, with its routes.

@@ -16,7 +16,6 @@ use std::sync::{Arc, OnceLock};
 
 /// A thing that a service protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "only our own crates use it")]
 pub enum Resource<'a> {
     /// The cluster.
     Cluster,

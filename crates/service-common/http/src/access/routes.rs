@@ -9,7 +9,6 @@ use std::fmt;
 
 /// The permission that a route needs. The resource's name is the path's `{topic}`, `{group}`, `{subject}` or `{connector}`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "only our own crates use it")]
 pub enum Need {
     /// Any authenticated caller may use the route.
     Login,

@@ -16,7 +16,6 @@ pub enum Severity {
 
 /// One kind of trouble, and all that have it.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// How much it matters.
     pub severity: Severity,

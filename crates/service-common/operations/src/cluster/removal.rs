@@ -12,7 +12,6 @@ const POLLS_FAILED_MAX: u32 = 10;
 
 /// A progress message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_enums, reason = "only Headwater's own crates use it")]
 pub enum Step {
     /// These brokers may stop together.
     Stop(Vec<i32>),

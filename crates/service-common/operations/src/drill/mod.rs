@@ -22,7 +22,6 @@ use survey::Survey;
 
 /// The options of a restore in a drill.
 #[derive(Clone, Copy, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "only Headwater's own crates use it")]
 pub struct Options {
     /// How long to wait for missing brokers and leaders, while none appears.
     pub wait: Duration,

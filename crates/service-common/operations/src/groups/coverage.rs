@@ -34,7 +34,6 @@ pub struct Coverage {
 
 /// A number of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
 pub struct Count {
     /// An estimate is never too small.
     pub records: i64,
@@ -44,7 +43,6 @@ pub struct Count {
 
 /// The position of a group in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
 pub struct Lag {
     /// The records that the group can still read. `None` beyond the log's end, where `auto.offset.reset` decides.
     pub count: Option<Count>,

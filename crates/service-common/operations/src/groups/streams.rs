@@ -49,7 +49,6 @@ pub struct Report {
 
 /// The offsets in one input partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Offset {
     /// The topic's name.
     pub topic: String,

@@ -99,7 +99,6 @@ pub struct TableProgress {
 
 /// The reason why no task may write a topic's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_enums)]
 pub enum Hold {
     /// The cluster is a drill, or has no id.
     Drill,

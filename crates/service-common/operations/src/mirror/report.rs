@@ -46,7 +46,6 @@ impl fmt::Display for State {
 
 /// Something that an operator should know about a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// A stable word, such as `lag`, `failure`, `source` or `active-group`.
     pub kind: String,

@@ -12,7 +12,6 @@ const KEEPS_UP_MS: u64 = 10_000;
 
 /// The progress of a table's tasks. The worst comes last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(clippy::exhaustive_enums)]
 pub enum Pace {
     /// No task has reported its lag.
     #[default]

@@ -8,7 +8,6 @@ use std::fmt;
 
 /// The limit that threatens a table. The most urgent comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(clippy::exhaustive_enums)]
 pub enum Risk {
     /// The cleaner may compact records that the table lacks.
     Compaction,
