@@ -17,13 +17,16 @@ fn start<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> (TestBro
 fn the_list_of_features_shows_a_pending_raise_and_one_command_ends_it() {
     let (_broker, desk) = start([("version.raise.delay.ms", "-1")]);
     let listed = || desk.ok("feature list", "");
-    assert!(listed().contains("version.raise.delay.ms holds headwater.version at 1."));
+    let held = listed();
+    assert!(
+        held.contains("holds headwater.version at 1. It is -1 in the file of broker"),
+        "{held}"
+    );
+    desk.ok("config alter --cluster --set version.raise.delay.ms=-1", "");
+    assert!(listed().contains("It is -1 in the cluster's config."));
     desk.ok("config alter --cluster --set version.raise.delay.ms=86400000", "");
     let pending = listed();
-    assert!(
-        pending.contains("by itself, once all nodes have run this release for 1d."),
-        "{pending}"
-    );
+    assert!(pending.contains("rises to 8 by itself"), "{pending}");
     let command = pending.split('`').nth(1).unwrap().strip_prefix("headwater ").unwrap();
     assert!(desk.ok(command, "").ends_with(" changed\n"));
     assert!(!listed().contains("headwater feature set"));

@@ -5,11 +5,12 @@ use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Global};
 use crate::output::{Table, print};
-use crate::time::span;
 use clap::{Args, Subcommand};
-use headwater_client::admin::{ConfigResource, DescribeConfigs, UpdateFeatures, UpgradeType};
+use headwater_client::admin::{
+    ConfigEntry, ConfigResource, ConfigSource, DescribeConfigs, UpdateFeatures, UpgradeType,
+};
 use headwater_client::{AdminClient, BrokerVersions};
-use headwater_metadata::version::{FEATURE, RAISE_DELAY};
+use headwater_metadata::version::{BALANCER_MARK, FEATURE, RAISE_DELAY};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -140,42 +141,47 @@ impl Set {
 }
 
 /// Describes the pending raise of `headwater.version`, if the cluster is below the broker's newest level.
+///
+/// Only the active controller knows when it will raise the level, because it also counts its own file and the nodes
+/// that are down. So the note predicts nothing. It reports only a hold, which any one broker can prove.
 async fn raise_note(admin: &AdminClient, features: &[Feature]) -> Option<String> {
     let own = features.iter().find(|feature| feature.name == FEATURE)?;
     let (level, newest) = (own.level?, own.max_supported?);
-    if level >= newest {
+    // A broker of 0.1.4 knows no raise, and its newest level would say that the balancer has been on.
+    if level >= newest || newest < BALANCER_MARK {
         return None;
     }
-    let delays = raise_delays(admin).await.unwrap_or_default();
-    let state = if delays.iter().any(|delay_ms| *delay_ms < 0) {
-        format!("{RAISE_DELAY} holds {FEATURE} at {level}.")
-    } else if let Some(delay_ms) = delays.iter().map(|delay_ms| delay_ms.unsigned_abs()).max() {
-        format!(
-            "{FEATURE} rises to {newest} by itself, once all nodes have run this release for {}.",
-            span(delay_ms / 1_000)
-        )
-    } else {
-        format!("{FEATURE} is below its newest level.")
+    let state = match find_hold(admin).await {
+        Some(place) => format!("{RAISE_DELAY} holds {FEATURE} at {level}. It is -1 {place}."),
+        None => format!(
+            "{FEATURE} rises to {newest} by itself, unless {RAISE_DELAY} holds it. The active controller logs the time \
+             that is left."
+        ),
     };
     Some(format!(
-        "{state}\n`headwater feature set {FEATURE}={newest}` raises it now, which rules out a downgrade."
+        "{state}\nOnce all nodes are upgraded, `headwater feature set {FEATURE}={newest}` raises it at once, which \
+         rules out a downgrade."
     ))
 }
 
-/// The setting in milliseconds, of each broker that knows it and lets the caller read it.
-async fn raise_delays(admin: &AdminClient) -> Option<Vec<i64>> {
+/// The place of a hold, if a broker has one and lets the caller read it.
+async fn find_hold(admin: &AdminClient) -> Option<String> {
     let brokers = admin.describe_cluster(Default::default()).await.ok()?.brokers;
     let names = || Some(vec![RAISE_DELAY.to_owned()]);
     let resources = brokers.iter().map(|it| (ConfigResource::broker(it.id), names())).collect();
     let described =
         admin.describe_configs(DescribeConfigs { resources, ..Default::default() }).await;
-    let mut delays = Vec::new();
-    for entry in described.into_values().flatten().flatten() {
-        if let Some(Ok(delay_ms)) = entry.value.as_deref().map(|text| text.trim().parse()) {
-            delays.push(delay_ms);
+    for (broker, entries) in described {
+        let is_hold = |entry: &ConfigEntry| entry.value.as_deref().map(str::trim) == Some("-1");
+        if let Some(hold) = entries.into_iter().flatten().find(is_hold) {
+            return Some(match hold.source {
+                ConfigSource::DynamicDefaultBroker => "in the cluster's config".to_owned(),
+                ConfigSource::DynamicBroker => format!("in the config of broker {}", broker.name),
+                _ => format!("in the file of broker {}", broker.name),
+            });
         }
     }
-    Some(delays)
+    None
 }
 
 fn parse_level(text: &str) -> Result<(String, i16), &'static str> {
