@@ -19,7 +19,11 @@ const MOMENT_MS_MIN: i64 = 100_000_000_000;
 /// # Errors
 /// What is wrong with it, in words.
 pub fn parse_span_ms(text: &str) -> Result<u64, String> {
-    let malformed = || format!("{text:?} is no time; write 90s, 1h30m or 7d");
+    let malformed = || {
+        format!(
+            "{text:?} is no time; write 90s, 1h30m or 7d, in lower case and with the largest unit first"
+        )
+    };
     // The library takes a comma for a decimal point, so 1,500ms would be less than two milliseconds.
     if text.contains(',') {
         return Err(malformed());

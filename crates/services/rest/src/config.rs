@@ -29,8 +29,8 @@ pub(crate) const JSON_STYLE: JsonStyle =
 const USE_QUOTA: &str = "give the proxy's Kafka user a quota";
 const USE_ACLS: &str = "limit the callers with ACLs";
 /// Without this step, a key that the proxy spells differently would move to another partition.
-const KEEP_KEYS: &str = "the proxy rewrites JSON keys as Confluent's does, which can move a key to another partition. \
-    First make the clients send each `json` key as a `string` with its stored text, and each `jsonschema` key as \
+const KEEP_KEYS: &str = "without it, the proxy rewrites JSON keys as Confluent's does, which can move a key to another \
+    partition. While 0.1.4 still runs with it, make the clients send each `json` key as a `string` with its stored text, and each `jsonschema` key as \
     `binary` with its stored bytes. No record may name another partition than its path. Then remove the setting. \
     The changelog's upgrade notes from 0.1.4 have examples, and the other changes";
 
