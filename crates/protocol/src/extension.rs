@@ -5,6 +5,7 @@
 
 pub mod balancer;
 pub mod group;
+pub mod memory;
 pub mod mirror;
 pub mod monitoring;
 pub mod recovery;
