@@ -81,4 +81,5 @@ crate::api_key::api_keys! {
     Mirror = 20000, 0..=0, Some(0);
     Tier = 20001, 0..=0, Some(0);
     SetAside = 20002, 0..=0, Some(0);
+    DeleteTransactionalIds = 20003, 0..=0, Some(0);
 }

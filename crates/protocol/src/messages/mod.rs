@@ -32,6 +32,7 @@ pub mod delete_records;
 pub mod delete_share_group_offsets;
 pub mod delete_share_group_state;
 pub mod delete_topics;
+pub mod delete_transactional_ids;
 pub mod describe_acls;
 pub mod describe_client_quotas;
 pub mod describe_cluster;
@@ -183,6 +184,7 @@ macro_rules! for_each_api {
             Mirror mirror MirrorRequest MirrorResponse;
             Tier tier TierRequest TierResponse;
             SetAside set_aside SetAsideRequest SetAsideResponse;
+            DeleteTransactionalIds delete_transactional_ids DeleteTransactionalIdsRequest DeleteTransactionalIdsResponse;
         }
     };
 }

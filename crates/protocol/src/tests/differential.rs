@@ -31,11 +31,12 @@ where
     });
 }
 
-/// Streams groups came later than the crate, and `Mirror`, `Tier` and `SetAside` are our own.
+/// Streams groups came later than the crate, and the others here are our own.
 macro_rules! test_one {
     (mirror $($rest:tt)*) => {};
     (tier $($rest:tt)*) => {};
     (set_aside $($rest:tt)*) => {};
+    (delete_transactional_ids $($rest:tt)*) => {};
     (streams_group_heartbeat $($rest:tt)*) => {};
     (streams_group_describe $($rest:tt)*) => {};
     ($module:ident $request:ident $response:ident) => {

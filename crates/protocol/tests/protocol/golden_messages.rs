@@ -53,8 +53,7 @@ fn frames_of_apache_kafka_round_trip() {
         seen.insert((key, kind, version));
     }
     // Apache Kafka does not know these.
-    let own = [ApiKey::Mirror, ApiKey::Tier, ApiKey::SetAside];
-    for &key in ApiKey::ALL.iter().filter(|key| !own.contains(key)) {
+    for &key in ApiKey::ALL.iter().filter(|key| key.code() < ApiKey::Mirror.code()) {
         for version in key.versions() {
             for kind in ["request", "response"] {
                 assert!(seen.contains(&(key, kind, version)), "no {key} {kind} {version}");
