@@ -266,6 +266,9 @@ typed_config! {
         /// The retention of committed offsets, converted from minutes to ms.
         offsets_retention_ms: i64 = "offsets.retention.minutes",
             |from, name| from.get::<i64>(name).saturating_mul(60_000);
+        /// Whether that retention is set explicitly.
+        is_offsets_retention_set: bool = "offsets.retention.minutes",
+            |from, name| from.set_text(name).is_some();
         offsets_retention_check_interval_ms: i64 = "offsets.retention.check.interval.ms";
         /// Kafka's id of the codec.
         offsets_topic_compression_codec: usize = "offsets.topic.compression.codec";

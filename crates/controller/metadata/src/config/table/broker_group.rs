@@ -150,7 +150,7 @@ configs! {
     Long "offsets.retention.check.interval.ms" = "600000", AtLeast(1), High, ReadOnly, Works:
         "How often stale committed offsets are looked for.";
     Int "offsets.retention.minutes" = "10080", AtLeast(1), High, ReadOnly, Works:
-        "How long the offsets of an empty group are kept.";
+        "How long the offsets of an empty group are kept. If it is not set, an offset also stays until its partition's retention has passed it.";
     Int "offsets.topic.compression.codec" = "0", Any, High, ReadOnly, Works:
         "How the offsets topic is stored: 0 plain, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
     Int "offsets.topic.num.partitions" = "50", AtLeast(1), High, ReadOnly, Works:

@@ -37,6 +37,6 @@ configs! {
         "Segment size of the transaction topic.";
     Boolean "transaction.two.phase.commit.enable" = "false", Any, Low, ReadOnly, Later:
         "Whether outsiders may coordinate transactions.";
-    Int "transactional.id.expiration.ms" = "604800000", AtLeast(1), High, ReadOnly, Works:
+    Int "transactional.id.expiration.ms" = "604800000", AtLeast(1), High, ClusterWide, Works:
         "How long a transactional id that is idle is remembered.";
 }

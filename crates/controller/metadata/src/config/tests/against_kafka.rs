@@ -13,6 +13,9 @@ const OUR_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
 ];
 
+/// The settings that Headwater can change at run time, and Kafka cannot.
+const ALSO_DYNAMIC: &[&str] = &["transactional.id.expiration.ms"];
+
 /// Settings that Kafka's authorizer reads, but that Kafka's config definitions do not list.
 const AUTHORIZER_CONFIGS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
 
@@ -55,6 +58,7 @@ fn the_table_has_all_of_kafkas_configs() {
                 Some((_, default)) => {
                     fact.replace(&format!("|{}|", fields[3]), &format!("|{default}|"))
                 }
+                None if ALSO_DYNAMIC.contains(&name) => fact.replace("read-only", "cluster-wide"),
                 None => fact.to_owned(),
             };
         assert_eq!(ours.get(&(resource, name)), Some(&expected));
