@@ -1,10 +1,20 @@
-//! Divides a process's memory limit into budgets whose sum fits.
+//! Divides a process's memory limit among the uses that clients control.
+//!
+//! [`Memory`] gives each [`Budget`] a share, which sizes caches and buffers. State that grows with the clients' work is
+//! counted in the [`Pool`], where a budget borrows what the others do not use.
 //!
 //! Only the programs set a limit for the process. A broker that is embedded in another program has none, unless its
 //! settings name one.
 
+mod budgets;
 mod cgroup;
+mod ledger;
+mod pool;
 
+pub use budgets::Budget;
+pub use pool::{Account, Charge, Holders, Pool, Shortage, Usage};
+
+use budgets::Kind;
 use cgroup::cgroup_limit;
 use std::sync::OnceLock;
 
@@ -14,122 +24,16 @@ const BASE_BYTES: usize = 48 << 20;
 const SHARED_BYTES_MIN: usize = 16 << 20;
 /// The broker's part if services run in its process, in percent.
 const BROKER_PERCENT: usize = 60;
+/// A budget that lends keeps this fraction of its share.
+const RESERVE_DIVISOR: usize = 4;
 
-static OF_PROCESS: OnceLock<Memory> = OnceLock::new();
-
-/// A use of memory that clients control.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Budget {
-    /// The replicas on a broker.
-    Replicas,
-    /// Group configs, and long values of topic configs.
-    Configs,
-    /// Partly received requests of an ordinary size.
-    Frames,
-    /// Partly received requests of several MiB. No batch may decompress to more either.
-    HugeFrames,
-    /// The decoded form of one request.
-    Decoding,
-    /// The response that is being built.
-    Response,
-    /// The clients' commands that wait for the controller.
-    Commands,
-    /// The metadata records since the last two snapshots.
-    MetadataLog,
-    /// The usage of client quotas.
-    Quotas,
-    /// Connections, with their waiting requests and unsent responses.
-    Connections,
-    /// The newest batches, and those that wait for the journal.
-    RecentBatches,
-    /// The chunks that were read from tiered storage.
-    RemoteChunks,
-    /// The keys that the log cleaner holds.
-    Compaction,
-    /// Groups, with their members and offsets.
-    Groups,
-    /// Transactional ids, with their partitions.
-    Transactions,
-    /// The producer ids that replicas remember.
-    ProducerIds,
-    /// The fetch sessions that clients request.
-    FetchSessions,
-    /// The fetch sessions that connections keep for other clients.
-    ImplicitSessions,
-    /// Share sessions.
-    ShareSessions,
-    /// The share partitions that a broker leads.
-    SharePartitions,
-    /// The delivery state at the share coordinator.
-    ShareStates,
-    /// The bodies of HTTP requests.
-    HttpBodies,
-    /// Parsed HTTP requests.
-    HttpRequests,
-    /// The part of parsed HTTP requests that only small ones may use.
-    SmallHttpRequests,
-    /// The state of push queries.
-    PushQueries,
-    /// The REST proxy's consumers.
-    RestConsumers,
-    /// The REST proxy's cache of encoders.
-    RestEncoders,
-    /// The connections of the HTTP servers.
-    HttpConnections,
-    /// The registry's subjects and schemas.
-    Schemas,
-    /// The configs, tasks and caches of connectors.
-    Connectors,
-    /// The SQL catalog and its persistent queries.
-    PersistentQueries,
-    /// The records that the console reads for its users.
-    ConsoleReads,
-}
-
-/// The percentages of the broker's part. A tenth stays free for the allocator's overhead and for wrong estimates.
-const OF_BROKER: [(Budget, usize); 21] = [
-    (Budget::Replicas, 24),
-    (Budget::Configs, 2),
-    (Budget::Frames, 3),
-    (Budget::HugeFrames, 7),
-    (Budget::Decoding, 4),
-    (Budget::Response, 5),
-    (Budget::Commands, 1),
-    (Budget::MetadataLog, 2),
-    (Budget::Quotas, 1),
-    (Budget::Connections, 12),
-    (Budget::RecentBatches, 2),
-    (Budget::RemoteChunks, 3),
-    (Budget::Compaction, 2),
-    (Budget::Groups, 8),
-    (Budget::Transactions, 3),
-    (Budget::ProducerIds, 3),
-    (Budget::FetchSessions, 3),
-    (Budget::ImplicitSessions, 1),
-    (Budget::ShareSessions, 1),
-    (Budget::SharePartitions, 2),
-    (Budget::ShareStates, 1),
-];
-
-/// The percentages of the services' part. A tenth stays free here too.
-const OF_SERVICES: [(Budget, usize); 11] = [
-    (Budget::HttpBodies, 7),
-    (Budget::HttpRequests, 18),
-    (Budget::SmallHttpRequests, 4),
-    (Budget::HttpConnections, 4),
-    (Budget::PushQueries, 12),
-    (Budget::PersistentQueries, 15),
-    (Budget::RestConsumers, 8),
-    (Budget::RestEncoders, 2),
-    (Budget::Schemas, 6),
-    (Budget::Connectors, 10),
-    (Budget::ConsoleReads, 4),
-];
+static OF_PROCESS: OnceLock<Pool> = OnceLock::new();
 
 /// The servers that run in a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Servers {
     /// A broker alone.
+    #[default]
     Broker,
     /// Services without a broker.
     Services,
@@ -141,6 +45,7 @@ pub enum Servers {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
     limit: Option<usize>,
+    servers: Servers,
     broker_bytes: usize,
     services_bytes: usize,
 }
@@ -149,7 +54,7 @@ impl Memory {
     /// Divides a limit in bytes. A limit below 1 means none.
     pub fn new(limit: i64, servers: Servers) -> Self {
         let Some(limit) = usize::try_from(limit).ok().filter(|limit| *limit > 0) else {
-            return Self::default();
+            return Self { servers, ..Self::default() };
         };
         let shared = limit.saturating_sub(BASE_BYTES).max(SHARED_BYTES_MIN);
         let broker_bytes = match servers {
@@ -157,23 +62,24 @@ impl Memory {
             Servers::Services => 0,
             Servers::Both => shared / 100 * BROKER_PERCENT,
         };
-        Self { limit: Some(limit), broker_bytes, services_bytes: shared - broker_bytes }
+        Self { limit: Some(limit), servers, broker_bytes, services_bytes: shared - broker_bytes }
     }
 
     /// Sets the limit of this process, from `setting` or else from its cgroup. Only the first call has an effect.
     pub fn limit_process(setting: Option<i64>, servers: Servers) {
-        OF_PROCESS.get_or_init(|| Self::new(setting.or_else(cgroup_limit).unwrap_or(-1), servers));
+        let memory = || Self::new(setting.or_else(cgroup_limit).unwrap_or(-1), servers);
+        OF_PROCESS.get_or_init(|| Pool::measured(memory(), resident_bytes));
     }
 
     /// The limit of this process.
     pub fn of_process() -> Self {
-        OF_PROCESS.get().copied().unwrap_or_default()
+        OF_PROCESS.get().map(Pool::memory).unwrap_or_default()
     }
 
     /// The limit of a broker with this value of `memory.limit.bytes`. A program has included it in that of the process.
     pub fn of_broker(setting: Option<i64>) -> Self {
         let embedded = || Self::new(setting.unwrap_or(-1), Servers::Broker);
-        OF_PROCESS.get().copied().unwrap_or_else(embedded)
+        OF_PROCESS.get().map_or_else(embedded, Pool::memory)
     }
 
     /// The whole limit, in bytes.
@@ -181,13 +87,19 @@ impl Memory {
         self.limit
     }
 
-    /// The size of a budget, in bytes. It is `None` without a limit.
+    /// A budget's share, in bytes. It is `None` without a limit.
     pub fn bytes(self, budget: Budget) -> Option<usize> {
         self.limit?;
-        let share = |table: &[(Budget, usize)], bytes: usize| {
-            table.iter().find(|(one, _)| *one == budget).map(|(_, percent)| bytes / 100 * percent)
-        };
-        share(&OF_BROKER, self.broker_bytes).or_else(|| share(&OF_SERVICES, self.services_bytes))
+        let (of_broker, of_services) = budget.row()?.percent;
+        Some(self.broker_bytes / 100 * of_broker + self.services_bytes / 100 * of_services)
+    }
+
+    /// The part of a budget's share that no other can borrow, in bytes.
+    pub fn reserve(self, budget: Budget) -> usize {
+        match (self.bytes(budget), budget.row()) {
+            (Some(bytes), Some(row)) if row.kind != Kind::Fixed => bytes / RESERVE_DIVISOR,
+            _ => 0,
+        }
     }
 
     /// Lowers a size to its budget.
@@ -202,6 +114,25 @@ impl Memory {
     }
 }
 
+impl Pool {
+    /// The pool of this process. Without [`Memory::limit_process`], it is a new one without a limit.
+    pub fn of_process() -> Self {
+        Self::of_broker(Memory::default())
+    }
+
+    /// The pool of this process, or a new one for an embedded broker with this limit.
+    pub fn of_broker(memory: Memory) -> Self {
+        OF_PROCESS.get().cloned().unwrap_or_else(|| Self::new(memory))
+    }
+}
+
+/// This process's anonymous resident memory. The kernel can evict its other pages.
+fn resident_bytes() -> Option<usize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
+    kib.trim().parse::<usize>().ok()?.checked_mul(1 << 10)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,8 +142,8 @@ mod tests {
         for limit in [64 << 20, 256 << 20, 1 << 30, 1 << 40] {
             for servers in [Servers::Broker, Servers::Services, Servers::Both] {
                 let memory = Memory::new(limit, servers);
-                let all = OF_BROKER.iter().chain(&OF_SERVICES);
-                let sum: usize = all.map(|(budget, _)| memory.bytes(*budget).unwrap()).sum();
+                let all = budgets::BUDGETS.iter();
+                let sum: usize = all.map(|row| memory.bytes(row.budget).unwrap()).sum();
                 assert!(BASE_BYTES + sum / 9 * 10 <= limit as usize, "{memory:?}");
             }
         }

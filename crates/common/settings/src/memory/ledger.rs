@@ -1,0 +1,115 @@
+//! Decides how much a budget may grow. It has no lock and measures nothing.
+//!
+//! A budget that borrows keeps a quarter of its share as its reserve, and lends the rest. So the sum of all counts
+//! stays within the sum of the shares, unless the process is measured to be small.
+
+use super::budgets::{BUDGETS, Kind};
+use super::{Budget, Memory};
+
+/// A budget leaves this fraction of the memory that the others have not borrowed, so that a latecomer can borrow too.
+const LEFT_DIVISOR: usize = 8;
+/// Nothing is refused while the process uses less than this percentage of its limit. The rest holds the reserves, the
+/// fixed budgets and the code.
+const ROOMY_PERCENT: usize = 55;
+
+pub(super) struct Ledger {
+    memory: Memory,
+    /// The arrays are in the order of [`BUDGETS`].
+    used: [usize; BUDGETS.len()],
+    reserves: [usize; BUDGETS.len()],
+    /// The memory that the budgets can borrow.
+    common: usize,
+}
+
+impl Ledger {
+    pub fn new(memory: Memory) -> Self {
+        let reserves = BUDGETS.map(|row| memory.reserve(row.budget));
+        let lending = BUDGETS.iter().filter(|row| row.kind != Kind::Fixed);
+        let shares: usize = lending.filter_map(|row| memory.bytes(row.budget)).sum();
+        let common = shares - reserves.iter().sum::<usize>();
+        Self { memory, used: [0; BUDGETS.len()], reserves, common }
+    }
+
+    pub fn memory(&self) -> Memory {
+        self.memory
+    }
+
+    pub fn resize(&mut self, limit: i64) {
+        *self = Self { used: self.used, ..Self::new(Memory::new(limit, self.memory.servers)) };
+    }
+
+    pub fn record(&mut self, budget: Budget, before: usize, after: usize) {
+        if let Some(used) = self.used.get_mut(budget as usize) {
+            *used = used.saturating_sub(before).saturating_add(after);
+        }
+    }
+
+    /// How much a budget may grow, in a process with this resident memory.
+    pub fn room(&self, budget: Budget, resident: Option<usize>) -> usize {
+        let Some(limit) = self.memory.limit() else { return usize::MAX };
+        let (mut own, mut free, mut promised) = ((0, 0), self.common, 0usize);
+        for ((row, used), reserve) in BUDGETS.iter().zip(self.used).zip(self.reserves) {
+            if row.budget == budget {
+                own = (used, reserve);
+            } else {
+                free = free.saturating_sub(used.saturating_sub(reserve));
+            }
+            if row.kind != Kind::Resident {
+                promised = promised.saturating_add(used);
+            }
+        }
+        let (used, reserve) = own;
+        let by_counts = (reserve + free - free / LEFT_DIVISOR).saturating_sub(used);
+        let Some(resident) = resident else { return by_counts };
+        let roomy = limit / 100 * ROOMY_PERCENT;
+        by_counts.max(roomy.saturating_sub(resident).saturating_sub(promised))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::Servers;
+    use headwater_types::SplitMix64;
+
+    const LIMITS: [usize; 3] = [64 << 20, 256 << 20, 1 << 30];
+
+    #[test]
+    fn in_any_order_of_demands_the_sum_fits_and_each_budget_gets_its_reserve() {
+        for seed in 0..60 {
+            let mut random = SplitMix64::new(seed);
+            let servers =
+                [Servers::Broker, Servers::Services, Servers::Both][seed as usize / 3 % 3];
+            let memory = Memory::new(LIMITS[seed as usize % 3] as i64, servers);
+            let mut ledger = Ledger::new(memory);
+            let lending = BUDGETS.iter().filter(|row| row.kind != Kind::Fixed);
+            let shares: usize = lending.map(|row| memory.bytes(row.budget).unwrap()).sum();
+            for _ in 0..500 {
+                let index = random.draw() as usize % BUDGETS.len();
+                let (budget, used) = (BUDGETS[index].budget, ledger.used[index]);
+                let room = ledger.room(budget, None);
+                assert!(used + room >= memory.reserve(budget), "seed {seed}");
+                let after = if random.draw().is_multiple_of(4) { used / 2 } else { used + room };
+                ledger.record(budget, used, after);
+                assert!(ledger.used.iter().sum::<usize>() <= shares, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn one_budget_can_borrow_far_more_than_its_share_and_leaves_some() {
+        let memory = Memory::new(256 << 20, Servers::Broker);
+        let mut ledger = Ledger::new(memory);
+        let room = ledger.room(Budget::Transactions, None);
+        assert!(room > 10 * memory.bytes(Budget::Transactions).unwrap());
+        ledger.record(Budget::Transactions, 0, room);
+        assert!(ledger.room(Budget::Groups, None) > 2 * memory.reserve(Budget::Groups));
+    }
+
+    #[test]
+    fn memory_that_is_promised_counts_although_it_is_not_resident() {
+        let mut ledger = Ledger::new(Memory::new(256 << 20, Servers::Broker));
+        ledger.record(Budget::Replicas, 0, 140 << 20);
+        assert_eq!(ledger.room(Budget::Replicas, Some(10 << 20)), 0);
+    }
+}
