@@ -225,6 +225,10 @@ fn end_txn_v2(
         && current.state.commits().is_some()
         && current.next_producer().epoch.0 <= LAST_EPOCH
     {
+        // The coordinator has aborted the transaction, and the producer does not know that yet (KAFKA-20785).
+        if commit && current.state.commits() == Some(false) {
+            return Err(ErrorCode::ProducerFenced);
+        }
         return retried_end_txn(current, commit);
     }
     check_sender(current, sender)?;

@@ -85,7 +85,7 @@ impl<M: Machine> Loader<M> {
                 }
                 Ok(Some(read)) => {
                     self.open_transactions.overwrite(&key);
-                    self.machine.apply(read);
+                    self.machine.apply_at(read, record.timestamp);
                 }
                 Err(error) => self.skipped.add(record.offset, &error),
             }

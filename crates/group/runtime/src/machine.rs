@@ -51,6 +51,11 @@ pub trait Machine: Sized {
     /// Earlier records may be gone from the log, so the state that a record updates or removes may not exist.
     fn apply(&mut self, record: Self::Record) -> Self::Record;
 
+    /// Like [`Machine::apply`], for a record outside a transaction that a coordinator has written at `wall_ms`.
+    fn apply_at(&mut self, record: Self::Record, _wall_ms: i64) -> Self::Record {
+        self.apply(record)
+    }
+
     /// Called after the whole log has been applied, before the first request.
     fn loaded(&mut self, now: Now, cluster: &Self::World);
 
@@ -89,4 +94,9 @@ pub trait Machine: Sized {
 
     /// Turns a response into an error response.
     fn fail(response: Self::Response, error: ErrorCode) -> Self::Response;
+
+    /// Turns a response into the error response for records that exceed the topic's batch size.
+    fn fail_oversized(response: Self::Response) -> Self::Response {
+        Self::fail(response, ErrorCode::UnknownServerError)
+    }
 }

@@ -225,9 +225,12 @@ impl<M: Machine> Shard<M> {
         undo.reverse();
         let reverted: Vec<M::Record> =
             undo.into_iter().map(|record| self.machine.apply(record)).collect();
-        let error = coordinator_error(error);
+        let fail = |reply| match error {
+            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => M::fail_oversized(reply),
+            _ => M::fail(reply, coordinator_error(error)),
+        };
         let mut failed: Replies<M::Response> =
-            replies.into_iter().map(|(ticket, reply)| (ticket, M::fail(reply, error))).collect();
+            replies.into_iter().map(|(ticket, reply)| (ticket, fail(reply))).collect();
         if !reverted.is_empty() {
             failed.extend(self.machine.reverted(now, cluster, &reverted));
         }
@@ -306,9 +309,7 @@ fn coordinator_error(error: ErrorCode) -> ErrorCode {
         | ErrorCode::NotEnoughReplicas
         | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-        ErrorCode::MessageTooLarge
-        | ErrorCode::RecordListTooLarge
-        | ErrorCode::InvalidFetchSize => ErrorCode::UnknownServerError,
+        ErrorCode::InvalidFetchSize => ErrorCode::UnknownServerError,
         other => other,
     }
 }

@@ -52,7 +52,7 @@ impl<'a, M: Machine> Turn<'a, M> {
             Err(error) => self.encode_error = Some(error),
         }
         if !self.is_transactional {
-            self.undo.push(machine.apply(record));
+            self.undo.push(machine.apply_at(record, self.now.wall_ms));
         }
     }
 

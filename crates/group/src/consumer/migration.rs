@@ -217,7 +217,10 @@ fn member_metadata(
     let (subscription, _): (ConsumerProtocolSubscription, _) =
         read(told).map_err(|_| "a member's subscription cannot be decoded")?;
     let topics: BTreeSet<Str> = subscription.topics.iter().cloned().collect();
-    let protocols = member.protocols.iter().map(|(name, metadata)| ClassicProtocol {
+    // The member's SyncGroup names the selected protocol, and is checked against the first one (KAFKA-21719).
+    let mut protocols = Vec::from_iter(&member.protocols);
+    protocols.sort_by_key(|(name, _)| Some(name) != spoken);
+    let protocols = protocols.into_iter().map(|(name, metadata)| ClassicProtocol {
         name: name.clone(),
         metadata: metadata.clone(),
         ..Default::default()

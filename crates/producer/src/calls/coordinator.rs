@@ -250,16 +250,36 @@ impl<B: Brokers> Coordinator<B> {
     /// After [`ProduceError::Abortable`] the caller must abort. After a timeout it may retry. Any other error is fatal
     /// for the producer.
     pub async fn commit(&mut self) -> Result<(), ProduceError> {
-        let outcome = self.end(true).await.map_err(|cause| match cause.error_code() {
+        let Err(cause) = self.end(true).await else {
+            self.is_in_doubt = false;
+            return Ok(());
+        };
+        let is_certain = cause.error_code().is_some() && !self.was_repeated && !self.is_in_doubt;
+        let was_aborted = match cause.error_code() {
             // The coordinator has aborted the transaction itself.
-            Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
-                ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
-            }
-            Some(_) if !self.was_repeated && !self.is_in_doubt => ProduceError::Fenced { cause },
-            Some(_) | None => ProduceError::CommitInDoubt { cause },
-        });
-        self.is_in_doubt = matches!(outcome, Err(ProduceError::CommitInDoubt { .. }));
-        outcome
+            Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => true,
+            Some(ErrorCode::ProducerFenced) => self.has_timed_out().await,
+            Some(_) | None => false,
+        };
+        self.is_in_doubt = !was_aborted && !is_certain;
+        Err(if was_aborted {
+            ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
+        } else if is_certain {
+            ProduceError::Fenced { cause }
+        } else {
+            ProduceError::CommitInDoubt { cause }
+        })
+    }
+
+    /// Whether a commit got `PRODUCER_FENCED` only because the coordinator has aborted the transaction (KAFKA-20785).
+    /// The coordinator then takes an abort for a retry, which it does not do once the producer has a successor.
+    async fn has_timed_out(&mut self) -> bool {
+        let identity = self.identity;
+        let is_aborted =
+            self.protocol == TransactionProtocol::Second && self.end(false).await.is_ok();
+        // The caller's abort repeats this one.
+        self.identity = identity;
+        is_aborted
     }
 
     /// Aborts the transaction. None of its batches may be in flight.

@@ -1,6 +1,6 @@
 //! Reports a coordinator's write that its topic rejects as too large.
 //!
-//! As in Kafka, the client only gets `UNKNOWN_SERVER_ERROR`, so the broker's log must name the cause.
+//! As in Kafka, the client gets `UNKNOWN_SERVER_ERROR` unless it commits offsets, so the broker's log must name the cause.
 
 use crate::events::Replica;
 use headwater_coordinator::LogRecord;
