@@ -52,6 +52,11 @@ fn log_group_event(event: &GroupEvent) {
             why = %removal,
             "a member was taken out of its group"
         ),
+        GroupEvent::Evicted { group, idle_ms } => tracing::warn!(
+            group = &**group,
+            idle_days = idle_ms / 86_400_000,
+            "the offsets of an abandoned group were deleted, because the groups' memory is short"
+        ),
     }
 }
 

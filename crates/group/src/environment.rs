@@ -187,6 +187,9 @@ pub struct Settings {
     pub offset_metadata_max_bytes: usize,
     /// How long an unused offset is kept.
     pub offsets_retention_ms: i64,
+    /// Whether an unused offset also stays until its partition's log start is beyond it. The broker must then send
+    /// [`Notification::LogStarts`](crate::Notification::LogStarts).
+    pub offsets_follow_log_start: bool,
     /// How often the coordinator scans for expired offsets.
     pub offsets_retention_check_interval_ms: i64,
     /// How long a member of a consumer group may go without a heartbeat.
@@ -219,6 +222,7 @@ impl Default for Settings {
             group_max_size: usize::MAX,
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
+            offsets_follow_log_start: false,
             offsets_retention_check_interval_ms: 600_000,
             group_consumer_session_timeout_ms: 45_000,
             group_consumer_heartbeat_interval_ms: 5_000,

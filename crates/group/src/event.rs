@@ -2,7 +2,7 @@
 
 use crate::share::{Failures, StateChange};
 use headwater_protocol::wire::Str;
-use headwater_types::TopicId;
+use headwater_types::{TopicId, TopicPartition};
 use std::fmt;
 
 /// A notification for the coordinator, which needs no response.
@@ -15,6 +15,10 @@ pub enum Notification {
     /// All share coordinator requests of a [`StateChange`] have completed. Holds the change's `number` and any
     /// failures.
     StatesChanged(u64, Failures),
+    /// The log start offsets of some partitions, as their leaders have just reported them.
+    LogStarts(Vec<(TopicPartition, i64)>),
+    /// Memory is short, so these groups must be deleted if they are still abandoned.
+    Evict(Vec<Str>),
 }
 
 /// An output of the coordinator for the broker: an event to log, or an action to carry out.
@@ -56,6 +60,13 @@ pub enum Event {
         member: Str,
         /// The deadline that the member missed.
         removal: Removal,
+    },
+    /// The offsets of an abandoned group were deleted, because memory is short.
+    Evicted {
+        /// The group id.
+        group: Str,
+        /// How long the group has had neither a member nor a commit, in ms.
+        idle_ms: i64,
     },
 }
 

@@ -19,7 +19,7 @@ use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
 use headwater_protocol::messages::classic_group_records::GroupMetadataValue;
 use headwater_protocol::messages::group_record_keys::GroupMetadataKey;
 use headwater_protocol::wire::{DecodeError, EncodeError, Str};
-use headwater_types::{ErrorCode, Now, Ticket, TopicId};
+use headwater_types::{ErrorCode, Now, Ticket, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -37,6 +37,8 @@ pub struct Groups {
     pub(crate) timers: Timers<Timer>,
     /// The group id at which an interrupted offset expiry scan resumes.
     pub(crate) expiry_cursor: Option<Bound<Str>>,
+    /// The log start offsets for the running or next expiry scan.
+    pub(crate) log_starts: BTreeMap<TopicPartition, i64>,
     /// The ids of deleted topics whose committed offsets must still be removed, by topic name.
     pub(crate) deleted_topics: BTreeMap<Str, BTreeSet<TopicId>>,
     /// Error responses for the JoinGroup and SyncGroup requests that were waiting when their classic group was replaced
@@ -49,6 +51,9 @@ pub struct Groups {
 pub(crate) struct Group {
     pub members: Members,
     pub offsets: Offsets,
+    /// When the epoch of a consumer or streams group last changed, in wall-clock ms. In an empty group, that is when
+    /// the last member left.
+    pub epoch_changed_ms: i64,
 }
 
 /// The members of a group, by the protocol that they speak. A group that only commits offsets is a classic
@@ -156,7 +161,8 @@ impl Groups {
 
     /// Removes a group from memory if it has no members, offsets or stored record.
     pub(crate) fn remove_if_unused(&mut self, group_id: &str) {
-        if let Some(Group { members: Members::Classic(group), offsets }) = self.groups.get(group_id)
+        if let Some(Group { members: Members::Classic(group), offsets, .. }) =
+            self.groups.get(group_id)
             && group.is_unused()
             && offsets.is_empty()
             && let Some((group, _)) = self.groups.remove_entry(group_id)
@@ -313,6 +319,20 @@ impl Machine for Groups {
         }
     }
 
+    fn apply_at(&mut self, record: Record, wall_ms: i64) -> Record {
+        let (Record::ConsumerGroupMetadata(key, Some(_))
+        | Record::StreamsGroupMetadata(key, Some(_))) = &record
+        else {
+            return self.apply(record);
+        };
+        let group_id = key.group_id.clone();
+        let undo = self.apply(record);
+        if let Some(group) = self.groups.get_mut(&group_id) {
+            group.epoch_changed_ms = wall_ms;
+        }
+        undo
+    }
+
     fn loaded(&mut self, now: Now, cluster: &dyn ClusterView) {
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
         for group_id in ids {
@@ -400,6 +420,15 @@ impl Machine for Groups {
             Notification::StatesChanged(number, failures) => {
                 self.end_change(turn, number, &failures)
             }
+            Notification::LogStarts(starts) => {
+                self.log_starts.extend(starts);
+                self.schedule_expiry(turn.now, 0);
+            }
+            Notification::Evict(groups) => {
+                for group in groups {
+                    self.timers.schedule(Timer::Eviction { group }, turn.now.monotonic_ms);
+                }
+            }
         }
     }
 
@@ -420,6 +449,7 @@ impl Machine for Groups {
                 Timer::Consumer { group } => self.handle_consumer_timer(turn, &group),
                 Timer::Streams { group } => self.handle_streams_timer(turn, &group),
                 Timer::Expiry => self.expire_offsets(turn),
+                Timer::Eviction { group } => self.evict(turn, group),
                 Timer::DeletedTopics => self.remove_deleted_topic_offsets(turn),
             }
             self.send_displaced_replies(turn);
@@ -444,6 +474,10 @@ impl Machine for Groups {
         let mut replies = self.shares.reverted(now, cluster, reverted);
         replies.append(&mut self.displaced_replies);
         for record in reverted {
+            // The broker repeats an eviction if memory is still short.
+            if let Record::OffsetCommit(key, _) = record {
+                self.timers.cancel(&Timer::Eviction { group: key.group.clone() });
+            }
             let Record::GroupMetadata(key, _) = record else { continue };
             let group = self.groups.get_mut(&key.group);
             if let Some(classic) = group.and_then(Group::classic_mut) {
@@ -479,5 +513,13 @@ impl Machine for Groups {
 
     fn fail(response: Response, error: ErrorCode) -> Response {
         response.failed(error)
+    }
+
+    fn fail_oversized(response: Response) -> Response {
+        match response {
+            // KAFKA-21583.
+            Response::OffsetCommit(_) => response.failed(ErrorCode::InvalidCommitOffsetSize),
+            _ => response.failed(ErrorCode::UnknownServerError),
+        }
     }
 }

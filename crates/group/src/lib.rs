@@ -61,6 +61,7 @@ pub use headwater_coordinator as coordinator;
 pub use headwater_protocol as protocol;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
+pub use offsets::AbandonedGroup;
 pub use record::Record;
 pub use share::{Failures, StateChange, Step};
 pub use stats::GroupStats;

@@ -55,7 +55,7 @@ pub(crate) fn message_bytes<M: Message>(message: &M) -> usize {
 }
 
 impl Group {
-    fn memory_bytes(&self, id: &Str) -> usize {
+    pub(crate) fn memory_bytes(&self, id: &Str) -> usize {
         let members = match &self.members {
             Members::Classic(group) => group.memory_bytes(),
             Members::Consumer(group) => group.memory_bytes(),

@@ -35,6 +35,11 @@ pub(crate) enum Timer {
     },
     /// The check for expired offsets is due.
     Expiry,
+    /// An abandoned group must be deleted.
+    Eviction {
+        /// The group id.
+        group: Str,
+    },
     /// Offsets of deleted topics still have to be removed.
     DeletedTopics,
 }

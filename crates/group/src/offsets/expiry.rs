@@ -1,17 +1,20 @@
 //! Expires unused offsets, and deletes an empty group once its last offset is gone (KIP-211).
+//!
+//! An offset is *idle* once its group has not used it for the retention time. With `offsets_follow_log_start`, an idle
+//! offset stays until its partition's log start is beyond it, or its topic is gone. An unknown log start keeps it.
 
 use super::{CommittedOffset, PendingOffsets};
-use crate::groups::Group;
+use crate::groups::{Group, Members};
 use crate::record::Record;
 use crate::timer::Timer;
 use crate::tombstones::TombstoneBatch;
-use crate::{Groups, Turn};
+use crate::{ClusterView, Groups, Settings, Turn};
 use headwater_protocol::wire::Str;
-use headwater_types::{Now, TopicId, Uuid};
+use headwater_types::{Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::ops::Bound;
 
 /// The pause before a scan resumes after a full [`TombstoneBatch`], in ms.
-const PAUSE_MS: i64 = 10;
+pub(super) const PAUSE_MS: i64 = 10;
 
 /// The pause between two scans for offsets of deleted topics, in ms. It limits wasted scans while the log rejects
 /// appends.
@@ -29,13 +32,12 @@ impl Groups {
         let (mut batch, pending) = (TombstoneBatch::default(), PendingOffsets::of(turn, |_| true));
         let from = self.expiry_cursor.take().unwrap_or(Bound::Unbounded);
         for (group_id, group) in self.groups.range::<Str, _>((from.as_ref(), Bound::Unbounded)) {
-            group.find_expired(
-                group_id,
-                turn.now,
-                settings.offsets_retention_ms,
-                &pending,
-                &mut batch,
-            );
+            let is_expired = |topic: &Str, partition, offset: &CommittedOffset| {
+                group.is_idle(topic, offset, turn.now, settings)
+                    && (!settings.offsets_follow_log_start
+                        || self.is_record_gone(turn.world, topic, partition, offset))
+            };
+            group.find_expired(group_id, is_expired, &pending, &mut batch);
             if batch.is_full() {
                 self.expiry_cursor = Some(Bound::Included(group_id.clone()));
                 break;
@@ -43,12 +45,45 @@ impl Groups {
         }
         let delay_ms = match self.expiry_cursor {
             Some(_) => PAUSE_MS,
-            None => settings.offsets_retention_check_interval_ms.max(1),
+            None => {
+                self.log_starts.clear();
+                settings.offsets_retention_check_interval_ms.max(1)
+            }
         };
         self.schedule_expiry(turn.now, delay_ms);
         for tombstone in batch.into_tombstones() {
             turn.emit(self, tombstone);
         }
+    }
+
+    /// Whether it is certain that no log has the position that an offset names.
+    fn is_record_gone(
+        &self,
+        cluster: &dyn ClusterView,
+        topic: &str,
+        partition: i32,
+        offset: &CommittedOffset,
+    ) -> bool {
+        match offset.partition(cluster, topic, partition) {
+            Some(id) => self.log_starts.get(&id).is_some_and(|start| *start > offset.offset),
+            None => true,
+        }
+    }
+
+    /// The idle offsets, which expire once [`Notification::LogStarts`](crate::Notification::LogStarts) reports a start
+    /// beyond them.
+    pub fn idle_offsets(&self, now: Now, cluster: &dyn ClusterView) -> Vec<(TopicPartition, i64)> {
+        let mut idle = Vec::new();
+        for group in self.groups.values() {
+            for (topic, partition, offset) in group.offsets.iter() {
+                if group.is_idle(topic, offset, now, cluster.settings())
+                    && let Some(id) = offset.partition(cluster, topic, partition)
+                {
+                    idle.push((id, offset.offset));
+                }
+            }
+        }
+        idle
     }
 
     /// After a failed append, makes a running offset expiry scan skip the group at which it stopped, because the same
@@ -112,27 +147,69 @@ impl Groups {
     }
 }
 
+impl CommittedOffset {
+    /// The partition of this offset, or `None` if it no longer exists.
+    fn partition(
+        &self,
+        cluster: &dyn ClusterView,
+        name: &str,
+        index: i32,
+    ) -> Option<TopicPartition> {
+        let topic = cluster.topic(name)?;
+        if self.has_other_topic_id(topic.id) || !(0..topic.partitions).contains(&index) {
+            return None;
+        }
+        Some(TopicPartition { topic: topic.id, partition: PartitionIndex(index) })
+    }
+}
+
 impl Group {
+    /// Whether the group has not used an offset for its retention time.
+    pub(super) fn is_idle(
+        &self,
+        topic: &str,
+        offset: &CommittedOffset,
+        now: Now,
+        settings: &Settings,
+    ) -> bool {
+        let Some(start_ms) = self.members.retention_start_ms(offset.committed_ms) else {
+            return false;
+        };
+        let now_ms = now.wall_ms;
+        let has_lasted =
+            |since_ms: i64| now_ms.saturating_sub(since_ms) >= settings.offsets_retention_ms;
+        let is_due = if settings.offsets_follow_log_start {
+            // A client's own retention can only extend the broker's.
+            has_lasted(self.last_used_ms(offset)) && now_ms >= offset.expires_ms
+        } else if offset.expires_ms == -1 {
+            has_lasted(start_ms)
+        } else {
+            now_ms >= offset.expires_ms
+        };
+        is_due && !self.members.is_subscribed_to(topic)
+    }
+
+    /// The time of an offset's commit, or the time at which the group became empty, whichever is later.
+    pub(super) fn last_used_ms(&self, offset: &CommittedOffset) -> i64 {
+        let committed_ms = offset.committed_ms;
+        match &self.members {
+            Members::Classic(group) => {
+                committed_ms.max(group.retention_start_ms(committed_ms).unwrap_or(committed_ms))
+            }
+            members if members.is_empty() => committed_ms.max(self.epoch_changed_ms),
+            Members::Consumer(_) | Members::Streams(_) => committed_ms,
+        }
+    }
+
     /// Adds tombstones for the group's expired offsets to `batch`, and for the group itself if it has no members or
     /// offsets left.
-    fn find_expired(
+    pub(super) fn find_expired(
         &self,
         group_id: &Str,
-        now: Now,
-        retention_ms: i64,
+        is_expired: impl Fn(&Str, i32, &CommittedOffset) -> bool,
         pending: &PendingOffsets<'_>,
         batch: &mut TombstoneBatch,
     ) {
-        let now_ms = now.wall_ms;
-        let is_expired = |offset: &CommittedOffset| match offset.expires_ms {
-            -1 => self
-                .members
-                .retention_start_ms(offset.committed_ms)
-                .is_some_and(|from_ms| now_ms.saturating_sub(from_ms) >= retention_ms),
-            given_ms => {
-                self.members.retention_start_ms(offset.committed_ms).is_some() && now_ms >= given_ms
-            }
-        };
         // Keep partitions that have an offset in an open transaction, because a tombstone would remove that offset too
         // (KAFKA-19163).
         let mut left = pending.partitions(group_id).next().is_some();
@@ -140,10 +217,7 @@ impl Group {
             if batch.is_full() {
                 return;
             }
-            if !is_expired(offset)
-                || self.members.is_subscribed_to(topic)
-                || pending.has(group_id, topic, partition)
-            {
+            if !is_expired(topic, partition, offset) || pending.has(group_id, topic, partition) {
                 left = true;
             } else {
                 batch.push(Groups::offset_tombstone(group_id, topic, partition));

@@ -2,10 +2,12 @@
 
 mod commit;
 mod delete;
+mod eviction;
 mod expiry;
 mod fetch;
 mod pending;
 
+pub use eviction::AbandonedGroup;
 pub(crate) use pending::PendingOffsets;
 
 use crate::copy::copy_str;

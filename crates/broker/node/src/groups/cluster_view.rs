@@ -115,6 +115,7 @@ pub(crate) fn settings(broker: &BrokerConfig) -> Settings {
         group_max_size: broker.group_max_size,
         offset_metadata_max_bytes: broker.offset_metadata_max_bytes,
         offsets_retention_ms: broker.offsets_retention_ms,
+        offsets_follow_log_start: !broker.is_offsets_retention_set,
         offsets_retention_check_interval_ms: broker.offsets_retention_check_interval_ms,
         group_consumer_session_timeout_ms: broker.group_consumer_session_timeout_ms,
         group_consumer_heartbeat_interval_ms: broker.group_consumer_heartbeat_interval_ms,
