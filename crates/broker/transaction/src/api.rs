@@ -14,6 +14,28 @@ pub enum Request {
     Describe(Str),
     /// ListTransactions.
     List(Arc<Filter>),
+    /// DeleteTransactionalIds, for one id.
+    Delete(Str, Deletion),
+}
+
+/// The conditions for deleting a transactional id. An id with an open transaction is never deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    /// The id must have been unchanged for this long, in ms.
+    pub idle_ms: i64,
+    /// Whether to check the conditions only.
+    pub validate_only: bool,
+}
+
+/// The result of a [`Deletion`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeletionOutcome {
+    /// The id's state before the request.
+    pub state: State,
+    /// How long the id had been unchanged, in ms.
+    pub idle_ms: i64,
+    /// Whether the id meets the conditions. It is then deleted, unless the request only checks them.
+    pub is_deletable: bool,
 }
 
 /// A change to a transactional id's state, requested by the producer or by a partition leader on the producer's behalf.
@@ -71,13 +93,15 @@ pub enum Answer {
     Described(Box<Transaction>),
     /// The transactional ids that pass the ListTransactions filter, each with its producer id and state.
     Listed(Vec<(Str, ProducerId, State)>),
+    /// Whether the requested transactional id is idle enough for its deletion.
+    Deleted(DeletionOutcome),
 }
 
 impl Request {
     /// The error response for a request that had no effect.
     pub fn refuse(&self, error: ErrorCode) -> Response {
         let id = match self {
-            Self::Change(id, _) | Self::Describe(id) => id.clone(),
+            Self::Change(id, _) | Self::Describe(id) | Self::Delete(id, _) => id.clone(),
             Self::List(_) => Str::new(),
         };
         Response { id, outcome: Err(error) }
@@ -92,7 +116,9 @@ impl Response {
     pub fn producer(&self) -> Result<Producer, ErrorCode> {
         match &self.outcome {
             Ok(Answer::Changed(producer)) => Ok(*producer),
-            Ok(Answer::Described(_) | Answer::Listed(_)) => Err(ErrorCode::UnknownServerError),
+            Ok(Answer::Described(_) | Answer::Listed(_) | Answer::Deleted(_)) => {
+                Err(ErrorCode::UnknownServerError)
+            }
             Err(error) => Err(*error),
         }
     }

@@ -35,7 +35,7 @@ mod record;
 mod transaction;
 mod transactions;
 
-pub use api::{Answer, Change, Request, Response};
+pub use api::{Answer, Change, Deletion, DeletionOutcome, Request, Response};
 pub use environment::{ClusterView, Decision, Event, Markers, Notification, Settings};
 pub use filter::Filter;
 pub use record::Record;

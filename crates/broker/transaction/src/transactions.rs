@@ -1,11 +1,14 @@
 //! All transactional ids of one partition of `__transaction_state`, with their timers.
 
+mod deletion;
+
 use crate::decide::{Verdict, decide, fenced};
 use crate::{
     Answer, Change, ClusterView, Decision, Event, Markers, Notification, Partitions, Producer,
     Record, Request, Response, State, Transaction,
 };
 use bytes::Bytes;
+use deletion::DELETION_MARK;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
 use headwater_protocol::wire::{DecodeError, EncodeError, Str};
 use headwater_types::{ErrorCode, Now, Ticket};
@@ -84,12 +87,12 @@ impl Transactions {
 
     /// All transactional ids with their states. A state's record may not be committed in the transaction log yet.
     pub fn iter(&self) -> impl Iterator<Item = (&Str, &Transaction)> {
-        self.by_id.iter()
+        self.by_id.iter().filter(|(id, _)| ***id != *DELETION_MARK)
     }
 
     /// The number of transactional ids.
     pub fn count(&self) -> usize {
-        self.by_id.len()
+        self.by_id.len() - usize::from(self.by_id.contains_key(DELETION_MARK))
     }
 
     /// The ids whose transaction is not complete, with their states.
@@ -124,6 +127,9 @@ impl Transactions {
     /// Handles a producer's request for a transactional id. Either responds, or holds the request until the previous
     /// transaction's markers are written.
     fn handle_change(&mut self, turn: &mut Turn<'_>, id: &Str, held: HeldChange) {
+        if self.may_be_deleted_producer(id, &held.change) {
+            return turn.reply(held.ticket, refusal(id, ErrorCode::ProducerFenced));
+        }
         let current = self.by_id.get(id);
         let outcome = match decide(current, &held.change, turn.world, turn.now.wall_ms) {
             Ok(Verdict::Unchanged(producer)) => Ok(producer),
@@ -343,7 +349,9 @@ impl Machine for Transactions {
 
     fn handle(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: Request) {
         match request {
-            Request::Change(id, _) | Request::Describe(id) if id.is_empty() => {
+            Request::Change(id, _) | Request::Describe(id) | Request::Delete(id, _)
+                if id.is_empty() =>
+            {
                 turn.reply(ticket, refusal(&id, ErrorCode::InvalidRequest));
             }
             Request::Change(id, change) => {
@@ -361,10 +369,14 @@ impl Machine for Transactions {
                 let outcome = current.map(|current| Answer::Described(Box::new(current.clone())));
                 turn.reply(ticket, Response { id, outcome });
             }
+            Request::Delete(id, deletion) => {
+                let outcome = self.delete(turn, &id, deletion).map(Answer::Deleted);
+                turn.reply(ticket, Response { id, outcome });
+            }
             Request::List(filter) => {
                 let now_ms = turn.now.wall_ms;
                 let passed =
-                    self.by_id.iter().filter(|(id, current)| filter.matches(id, current, now_ms));
+                    self.iter().filter(|(id, current)| filter.matches(id, current, now_ms));
                 let listed =
                     passed.map(|(id, current)| (id.clone(), current.producer.id, current.state));
                 turn.reply(
