@@ -1,6 +1,6 @@
 //! The shell's clocks. No other code in the broker reads the time.
 
-use headwater_node::Now;
+use headwater_node::{Node, Now, SteadyClock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -13,12 +13,23 @@ pub(crate) struct Clock {
     started_ms: u64,
     /// How far both clocks are ahead of the system's, in ms. Only tests advance them.
     ahead_ms: Arc<AtomicU64>,
+    steady: Arc<SteadyClock>,
 }
 
 impl Clock {
     /// Creates clocks that run `ahead_ms` ahead of the system's, and follow later changes of that value.
     pub fn start(ahead_ms: Arc<AtomicU64>) -> Self {
-        Self { origin: Instant::now(), started_ms: wall_clock_ms(), ahead_ms }
+        Self {
+            origin: Instant::now(),
+            started_ms: wall_clock_ms(),
+            ahead_ms,
+            steady: Arc::default(),
+        }
+    }
+
+    /// Starts the node's steady clock, and takes the wall time from it.
+    pub fn steadied_by(self, node: &Node) -> Self {
+        Self { steady: node.start_clock(self.system_now(), Arc::clone(&self.ahead_ms)), ..self }
     }
 
     /// The broker's start time, in ms since 1970. Setting the system clock does not change it.
@@ -27,9 +38,16 @@ impl Clock {
     }
 
     pub fn now(&self) -> Now {
-        let wall_ms = wall_clock_ms().saturating_add(self.ahead_ms());
+        self.steady.read(self.system_now())
+    }
+
+    /// Reads the wall clock first. A thread that is interrupted between the two readings then sees a jump back, which
+    /// expires nothing.
+    fn system_now(&self) -> Now {
+        let ahead_ms = self.ahead_ms();
+        let wall_ms = wall_clock_ms().saturating_add(ahead_ms);
         let wall_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX);
-        Now { wall_ms, monotonic_ms: self.monotonic_ms() }
+        Now { wall_ms, monotonic_ms: self.elapsed_ms().saturating_add(ahead_ms) }
     }
 
     pub fn monotonic_ms(&self) -> u64 {

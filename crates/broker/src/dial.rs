@@ -40,6 +40,7 @@ pub(crate) fn client_id(me: BrokerId, connection: PeerConnection) -> String {
         PeerConnection::Reports => format!("{replica}{me}-reports"),
         PeerConnection::Loads => format!("{replica}{me}-loads"),
         PeerConnection::Probes => format!("{replica}{me}-probes"),
+        PeerConnection::Clocks => format!("{replica}{me}-clocks"),
         PeerConnection::Comparisons => format!("{replica}{me}-comparisons"),
         PeerConnection::Verifications => format!("{verifications}{me}"),
         PeerConnection::Markers => format!("{markers}{me}"),

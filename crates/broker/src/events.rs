@@ -295,6 +295,11 @@ fn log_events(events: Vec<NodeEvent>) {
                 "the state of a group or transaction is too large to store: raise the topic's max.message.bytes"
             ),
             NodeEvent::Balancer(event) => crate::balancer::log_event(event),
+            NodeEvent::ClockSkew(Some(skew)) => tracing::warn!(
+                %skew,
+                "the system clock seems wrong, so the difference does not count as age; check this machine's time service"
+            ),
+            NodeEvent::ClockSkew(None) => tracing::info!("the system clock is plausible again"),
             NodeEvent::Lost { count } => {
                 tracing::warn!(count, "more happened than could be told one by one");
             }

@@ -351,6 +351,8 @@ fn process(page: &mut Page, shared: &Shared) {
     for (name, value) in process::collect() {
         page.add(name, &[], value);
     }
+    let skew_ms = shared.node.clock().skew().map_or(0, |skew| skew.ahead_ms);
+    page.add("headwater_clock_skew_seconds", &[], skew_ms as f64 / 1e3);
     page.add("process_start_time_seconds", &[], shared.clock.started_ms() as f64 / 1e3);
     page.add("process_uptime_seconds", &[], shared.clock.monotonic_ms() / 1000);
     page.add("headwater_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);

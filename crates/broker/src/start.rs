@@ -208,6 +208,7 @@ pub(crate) fn prepare(
         quorum,
         seed,
     });
+    let clock = clock.steadied_by(&node);
     let settings = Arc::clone(&node.view().settings);
     let budget = FrameBudget::new(settings.memory);
     let connection_memory = settings.connection_memory_bytes.map(ConnectionMemory::new);

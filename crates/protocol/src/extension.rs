@@ -4,6 +4,7 @@
 //! that Kafka assigns, and only flexible versions carry them.
 
 pub mod balancer;
+pub mod clock;
 pub mod group;
 pub mod memory;
 pub mod mirror;

@@ -7,6 +7,7 @@ use crate::coordinators::OversizedWrite;
 use crate::storage::producer_limit::ProducerIdExcess;
 use headwater_group::Event;
 use headwater_log::{CleaningStats, Damage, DiskError, KeptRecords, Recovered};
+use headwater_protocol::extension::clock::ClockSkew;
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, Now, Offset, PartitionIndex, ProducerId};
 use parking_lot::Mutex;
@@ -221,6 +222,8 @@ pub enum NodeEvent {
     OversizedWrite(OversizedWrite),
     /// The balancer has requested a move or found an obstacle.
     Balancer(BalancerEvent),
+    /// The system clock is wrong, or right again.
+    ClockSkew(Option<ClockSkew>),
     /// Events were dropped, because the queue was full.
     Lost {
         /// The number of dropped events.
@@ -321,6 +324,7 @@ impl NodeEvents {
             }
             NodeEvent::RecordsTruncated(_)
             | NodeEvent::MirrorAborted(_)
+            | NodeEvent::ClockSkew(_)
             | NodeEvent::CutOff { .. }
             | NodeEvent::ProducerIdExcess(_)
             | NodeEvent::TransactionBudgetFull => &mut queue.rare,

@@ -128,6 +128,7 @@ mod auto_create;
 mod balancer;
 mod call;
 mod clients;
+mod clock;
 mod connection;
 mod context;
 mod coordinators;
@@ -164,6 +165,7 @@ pub use clients::quotas::QuotaUsage;
 pub use clients::schemas::{
     Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery, Subjects,
 };
+pub use clock::SteadyClock;
 pub use connection::{Connection, IN_FLIGHT_MAX};
 pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{

@@ -12,6 +12,7 @@ use crate::authorizer::Authorizer;
 use crate::balancer::BalancerSubsystem;
 use crate::clients::ClientSubsystem;
 use crate::clients::request_counts::RequestCounts;
+use crate::clock::SteadyClock;
 use crate::events::{NodeEvent, NodeEvents};
 use crate::groups::{self, GroupSubsystem};
 use crate::outbox::Outbox;
@@ -65,6 +66,8 @@ pub struct View {
     pub(crate) group_settings: headwater_group::Settings,
     /// Whether the metadata includes everything that was committed before this broker started.
     pub(crate) has_caught_up: bool,
+    /// The node's clock, for the coordinators.
+    pub(crate) clock: Arc<SteadyClock>,
 }
 
 impl View {
@@ -84,6 +87,7 @@ pub struct Node {
     /// Held while a new view is made, so that images are applied one after the other.
     applying: Mutex<()>,
     events: Arc<NodeEvents>,
+    pub(crate) clock: Arc<SteadyClock>,
 
     // New state belongs in one of these subsystems. Each has a directory, whose `mod.rs` describes it.
     pub(crate) clients: ClientSubsystem,
@@ -113,6 +117,7 @@ impl Node {
         let settings = Arc::new(BrokerConfig::resolve(layers(&start.server, &image, start.me)));
         let log_dirs = LogDirs::new(start.folders, start.server.log_dirs.clone());
         let events = Arc::<NodeEvents>::default();
+        let clock = Arc::<SteadyClock>::default();
         Self {
             clients: ClientSubsystem::new(&settings, start.seed),
             security: SecuritySubsystem::new(&start.server, start.authorizer),
@@ -131,10 +136,12 @@ impl Node {
                 partitions: RedBlackTreeMapSync::new_sync(),
                 group_settings: groups::settings(&settings),
                 has_caught_up: false,
+                clock: Arc::clone(&clock),
                 settings,
             }),
             applying: Mutex::new(()),
             events,
+            clock,
         }
     }
 

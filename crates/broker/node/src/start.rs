@@ -259,6 +259,8 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
     for dir in node.log_dirs() {
         dir.storage().adopt_cluster(&id)?;
     }
+    // The directories are in use from now on. Without a saved time, the next start would trust the system clock.
+    node.clock().save(node.log_dirs());
     Ok(id)
 }
 

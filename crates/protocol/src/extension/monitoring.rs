@@ -1,5 +1,6 @@
 //! The tagged fields behind the consumer lag metrics and `cluster health`. Newer brokers may append to each value.
 
+use super::clock::ClockSkew;
 use crate::wire::{Reader, TaggedFields, Writer};
 
 /// The tag that marks a ListOffsets request as a group coordinator's lag query. The partitions of the request and of the
@@ -90,6 +91,8 @@ pub struct NodeHealth {
     pub epoch_with_two_leaders: Option<i32>,
     /// The active brokers that this broker cannot reach.
     pub unreachable_brokers: Vec<i32>,
+    /// How its system clock is wrong, if it is.
+    pub clock_skew: Option<ClockSkew>,
 }
 
 /// The certificate that expires first in a listener's chain.
@@ -141,6 +144,9 @@ impl NodeHealth {
             let ids = self.unreachable_brokers.iter().flat_map(|id| id.to_be_bytes());
             fields.insert(UNREACHABLE_TAG, ids.collect());
         }
+        if let Some(skew) = self.clock_skew {
+            skew.add_to(fields);
+        }
     }
 
     /// Reads it from the fields of a response. Apache Kafka and older brokers do not send it.
@@ -167,15 +173,16 @@ impl NodeHealth {
             certificates,
             epoch_with_two_leaders,
             unreachable_brokers,
+            clock_skew: ClockSkew::find_in(fields),
         })
     }
 }
 
-fn add_numbers(fields: &mut TaggedFields, tag: u32, numbers: &[i64]) {
+pub(super) fn add_numbers(fields: &mut TaggedFields, tag: u32, numbers: &[i64]) {
     fields.insert(tag, numbers.iter().flat_map(|number| number.to_be_bytes()).collect());
 }
 
-fn find_numbers<const N: usize>(fields: &TaggedFields, tag: u32) -> Option<[i64; N]> {
+pub(super) fn find_numbers<const N: usize>(fields: &TaggedFields, tag: u32) -> Option<[i64; N]> {
     let (mut reader, mut numbers) = (Reader::new(fields.get(tag)?.clone()), [0; N]);
     for number in &mut numbers {
         *number = reader.i64().ok()?;
@@ -202,6 +209,7 @@ mod tests {
             certificates: vec![certificate],
             epoch_with_two_leaders: Some(7),
             unreachable_brokers: vec![1, 2],
+            clock_skew: None,
         };
         let mut fields = TaggedFields::default();
         sent.add_to(&mut fields);

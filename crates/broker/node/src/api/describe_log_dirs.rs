@@ -9,6 +9,7 @@ use crate::partition::{FutureStatus, Partition};
 use crate::storage::log_dir::BrokerLogDir;
 use crate::waiting::after_job;
 use headwater_protocol::extension::balancer::{BalancerState, Downtime, Reserve, Traffic};
+use headwater_protocol::extension::clock::ClockReading;
 use headwater_protocol::extension::monitoring::NodeHealth;
 use headwater_protocol::extension::{Compaction, WaitingProducer};
 use headwater_protocol::messages::describe_log_dirs::{
@@ -28,6 +29,14 @@ pub(super) fn handle(
     let operation = if is_balancer { Operation::ClusterAction } else { Operation::Describe };
     if !call.allows_on_cluster(operation) {
         return HandlerResult::Now(error_response(ErrorCode::ClusterAuthorizationFailed));
+    }
+    // Answer at once, because a wait for the disks would blur the time.
+    if ClockReading::is_requested(&request.unknown_tagged_fields)
+        && let Some(reading) = call.node.clock.reading(call.now)
+    {
+        let mut response = DescribeLogDirsResponse::default();
+        reading.add_to(&mut response.unknown_tagged_fields);
+        return HandlerResult::Now(response);
     }
     let partitions = requested_partitions(call, &request);
     let now = call.now;

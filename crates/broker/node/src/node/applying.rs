@@ -97,7 +97,9 @@ impl Node {
         }
         let group_settings = groups::settings(&settings);
         let has_caught_up = old.has_caught_up || self.is_registered(&image);
-        let view = Arc::new(View { image, partitions, settings, group_settings, has_caught_up });
+        let clock = Arc::clone(&self.clock);
+        let view =
+            Arc::new(View { clock, image, partitions, settings, group_settings, has_caught_up });
         self.view.store(Arc::clone(&view));
         // Update the coordinators only once the metadata has this broker's current registration. Older metadata may
         // wrongly name it as a leader, and the coordinators would then write as that leader.
@@ -175,6 +177,7 @@ impl Node {
                 has_files: home.is_some(),
                 broker: BrokerHandles {
                     events: Arc::clone(&self.events),
+                    clock: Arc::clone(&self.clock),
                     transfers: Arc::clone(&self.replication.transfers),
                     fetchers: Arc::downgrade(&self.replication.fetchers),
                     replica_fetch_wait_ms: context

@@ -22,6 +22,7 @@ impl Node {
     /// Returns the error of the first log directory that fails to close cleanly. A failure does not stop the others
     /// from being closed.
     pub fn close(&self) -> Result<(), LogDirError> {
+        self.clock.save(self.log_dirs());
         self.close_log_dirs(|_| Some(CleanShutdown { broker_epoch: self.broker_epoch() }))
     }
 

@@ -18,6 +18,7 @@ impl Node {
     /// work is done partition by partition, so that none is locked for long.
     pub fn tick(&self, now: Now, out: &mut Outbox) {
         let view = self.view();
+        self.clock.tick(self, &view, now, out);
         self.tick_partitions(&view, now, out);
         self.storage.tick(&view, now, out);
         self.clients.tick(&view, now);

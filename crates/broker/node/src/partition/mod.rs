@@ -32,6 +32,7 @@ mod transferring;
 mod waiters;
 mod watches;
 
+use crate::clock::SteadyClock;
 use crate::events::NodeEvents;
 use crate::replication::fetchers::Fetchers;
 use crate::replication::transfers::Transfers;
@@ -183,6 +184,7 @@ pub(crate) struct PartitionInit {
 pub(crate) struct BrokerHandles {
     /// The queue of events for the operator.
     pub events: Arc<NodeEvents>,
+    pub clock: Arc<SteadyClock>,
     /// The replica fetchers. The partition notifies them after an fsync, because the leader may be waiting for that
     /// fsync. The reference is weak, because the fetchers hold the partitions that they fetch.
     pub fetchers: Weak<Fetchers>,

@@ -44,6 +44,8 @@ pub enum PeerConnection {
     Probes,
     /// For asking leaders whether they have the records of a replica that was assigned away.
     Comparisons,
+    /// For comparing the brokers' clocks.
+    Clocks,
 }
 
 impl PeerConnection {
@@ -116,6 +118,7 @@ impl Node {
         self.replication.reachability.record(id, response.is_ok(), now);
         match id.connection {
             PeerConnection::Probes => {}
+            PeerConnection::Clocks => self.clock.handle_response(id, typed(response).ok(), now),
             PeerConnection::Comparisons => {
                 self.replication.comparisons.handle_response(id, typed(response).ok());
             }

@@ -13,6 +13,7 @@ impl Node {
         NodeHealth {
             epoch_with_two_leaders: self.epoch_with_two_leaders(),
             unreachable_brokers: self.unreachable_brokers(),
+            clock_skew: self.clock.skew(),
             node: self.me().0,
             is_metadata_stuck: self.is_metadata_stuck(),
             certificates: self.security.certificates.lock().clone(),
