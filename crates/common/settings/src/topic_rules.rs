@@ -123,6 +123,33 @@ impl TopicRules {
     }
 }
 
+impl Violation<'_> {
+    /// The allowed value that is nearest to the rejected one. For a retention of -1 it is the longest allowed one.
+    pub fn nearest(&self) -> Option<String> {
+        // Distances from infinity are all equal, so a number beyond any real limit stands in for it.
+        let position = |text: &str| number(&self.rule.name, text).map_or(0.0, |n| n.min(1e18));
+        let wanted = position(&self.value);
+        let allowed = self.rule.choices.iter().map(|choice| match choice {
+            Choice::Any => self.value.clone(),
+            Choice::Exactly(value) => value.clone(),
+            Choice::Range(least, most) => wanted.clamp(*least, *most).to_string(),
+        });
+        let distance = |text: &str| (position(text) - wanted).abs();
+        allowed.min_by(|one, other| distance(one).total_cmp(&distance(other)))
+    }
+}
+
+/// Reads the controller's refusal of a new topic. Returns the violated rule, and the nearest value that it allows.
+///
+/// A service learns the rules in this way, because it may lack the permission to list them.
+pub fn nearest_allowed(refusal: &str) -> Option<(TopicRule, String)> {
+    let (change, rest) = refusal.split_once(", but the rule '")?;
+    let rule = TopicRule::parse(rest.split_once("' allows ")?.0).ok()?;
+    let value = change.split_once(&format!(" {}=", rule.name))?.1;
+    let nearest = rule.violation(value.to_owned())?.nearest()?;
+    Some((rule, nearest))
+}
+
 impl TopicFacts<'_> {
     /// The configs that decide the value for a rule with this name.
     pub fn configs_for(name: &str) -> [&str; 2] {
