@@ -43,6 +43,9 @@ pub mod store_tag {
     pub const MISSING: u32 = 16;
     /// In a partition's status, the age of the oldest record that is not in the store, in decimal milliseconds.
     pub const UNSAVED_AGE_MS: u32 = 17;
+    /// In the response to `DESCRIBE_OWNER`, the stored records that this cluster's retention would delete early, as
+    /// JSON. In a request to resume, an empty field that accepts these losses.
+    pub const LOSSES: u32 = 18;
 }
 
 /// The `Mirror` API names this as the mirror of a topic that was restored from the store. No mirror can have the name.
