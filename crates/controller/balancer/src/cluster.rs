@@ -54,6 +54,8 @@ pub struct Topic {
     pub is_internal: bool,
     /// Whether it has tiered storage. A new replica then starts almost empty, so it is balanced by count.
     pub is_tiered: bool,
+    /// The numbers of replicas to which its partitions may grow, in ascending order. Empty if it keeps its number.
+    pub growth_steps: Vec<usize>,
     /// `None` if it is unknown.
     pub retention: Option<Retention>,
     /// Its partitions.
@@ -176,7 +178,7 @@ pub struct Reassignment {
 /// The rules of the automatic balancer.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// If not, a round returns no moves, and the status lists them as proposals.
+    /// If not, a round returns only the moves that grow topics, and the status lists the others as proposals.
     pub is_enabled: bool,
     /// How long a broker or log directory may be down before its replicas are rebuilt. `None` means for ever.
     pub heal_after: Option<Duration>,

@@ -17,7 +17,7 @@ const BYTES_TOLERANCE_PERCENT: Amount = 5;
 /// Traffic varies more than size does.
 const TRAFFIC_TOLERANCE_PERCENT: Amount = 10;
 /// A rebalance stays this far below the disk limit, so that a little growth does not send the replica back.
-const DISK_MARGIN_PERCENT: Amount = 5;
+pub(crate) const DISK_MARGIN_PERCENT: Amount = 5;
 /// Limits the time of one plan. The next plan continues the work.
 const SWEEPS_MAX: usize = 16;
 

@@ -3,10 +3,11 @@
 //! The goals, in order. A lower one never harms a higher one.
 //!
 //! 1. Replace the replicas of dead brokers and failed log directories.
-//! 2. Return pinned partitions to their placement, and spread each partition over the racks.
-//! 3. Keep each log directory below the disk limit.
-//! 4. Even out traffic by changing preferred leaders. Replicas never move for traffic.
-//! 5. Even out bytes, and then the numbers of replicas and leaders.
+//! 2. Add replicas to the topics that took the default number. Only this goal runs while the balancer is off.
+//! 3. Return pinned partitions to their placement, and spread each partition over the racks.
+//! 4. Keep each log directory below the disk limit.
+//! 5. Even out traffic by changing preferred leaders. Replicas never move for traffic.
+//! 6. Even out bytes, and then the numbers of replicas and leaders.
 //!
 //! ```
 //! use headwater_balancer::{Balancer, Cluster, Settings};
@@ -21,7 +22,7 @@
 //! # Internals
 //!
 //! Start reading at `rounds.rs` for the automatic balancer, or at `manual.rs` for an operator's plans. Both run the
-//! goals of `repair.rs` and `even.rs` on the model of `model.rs`. Nothing here does I/O or reads a clock.
+//! goals of `repair.rs`, `growth.rs` and `even.rs` on the model of `model.rs`. Nothing here does I/O or reads a clock.
 
 #![allow(
     clippy::indexing_slicing,
@@ -32,6 +33,7 @@ mod cluster;
 mod disk;
 mod downtime;
 mod even;
+mod growth;
 mod history;
 mod manual;
 mod model;

@@ -111,13 +111,7 @@ pub fn resize(
                 model.assign(index, Reason::Manual, |to| to.retain(|&node| node != spare));
                 counts[spare] -= 1;
             }
-            let grown = (before..wanted).try_for_each(|_| {
-                let part = &model.parts[index];
-                let node = model.choose_target(part, Reason::Manual, &part.to, wanted, &counts)?;
-                model.assign(index, Reason::Manual, |to| to.push(node));
-                counts[node] += 1;
-                Ok(())
-            });
+            let grown = model.add_replicas(index, Reason::Manual, wanted, &mut counts);
             refusal = refusal.or(grown.err());
             // A topic that began on one broker has all its leaders there.
             let to = &model.parts[index].to;

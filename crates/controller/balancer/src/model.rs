@@ -85,6 +85,8 @@ pub(crate) struct Part<'a> {
     pub arrived: Vec<BrokerId>,
     /// Whether its preferred leader stays.
     pub keeps_leader: bool,
+    /// Whether the plan adds replicas to it, or takes such new ones back.
+    pub is_growth: bool,
     /// The highest goal that has changed it.
     pub reason: Option<Reason>,
 }
@@ -193,6 +195,7 @@ impl<'a> Model<'a> {
             resting: Vec::new(),
             arrived: Vec::new(),
             keeps_leader: false,
+            is_growth: false,
             reason: None,
         }
     }
@@ -331,7 +334,7 @@ impl<'a> Model<'a> {
             |part: &&Part<'_>| part.reason.is_some() && self.ids(part).ne(part.input.target());
         let mut changed: Vec<_> = self.parts.iter().filter(differs).collect();
         changed.sort_by_cached_key(|part| {
-            let urgency = (part.reason == Some(Reason::Heal))
+            let urgency = matches!(part.reason, Some(Reason::Heal | Reason::Growth))
                 .then(|| (self.copies(part), !part.topic.is_internal, part.size()));
             // A tiered partition takes seconds, so it does not wait for the long copies.
             let is_quick = part.reason == Some(Reason::Count) && part.topic.is_tiered;

@@ -173,6 +173,10 @@ pub(crate) fn message(kind: ProblemKind, subjects: &str) -> String {
             ("Other reassignments are running", "Balancing waits until they finish")
         }
         ProblemKind::Uneven => ("The load is uneven", "A rebalance starts if it stays uneven"),
+        ProblemKind::NoRoomToGrow => (
+            "No broker has room for further replicas",
+            "They are added once a broker is below confluent.balancer.disk.max.load and max.replicas",
+        ),
     };
     format!("{cause}: {subjects}. {remedy}.")
 }

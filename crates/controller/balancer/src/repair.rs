@@ -19,6 +19,7 @@ impl Model<'_> {
         let mut failed = Vec::new();
         for index in 0..self.parts.len() {
             let Some(running) = self.parts[index].input.automatic_move() else { continue };
+            let mut dropped = Vec::new();
             for place in 0..self.parts[index].to.len() {
                 let part = &self.parts[index];
                 let node = &self.nodes[part.to[place]];
@@ -33,15 +34,23 @@ impl Model<'_> {
                 let old = old.filter(|old| !part.to.contains(old)).min_by_key(|&old| {
                     (part.is_lost_on(&self.nodes[old]), self.in_rack(&part.to, old, part.to[place]))
                 });
+                let is_additional = part.to.len() - dropped.len() > part.input.original().count();
                 if cannot_finish
                     && running.adding.contains(&node.id)
                     && self.copies(part) > 0
-                    && let Some(old) = old
+                    && (old.is_some() || is_additional)
                 {
                     failed.extend((node.is_open || !node.is_active).then_some(part.to[place]));
-                    self.assign(index, Reason::Redirect, |to| to[place] = old);
+                    match old {
+                        Some(old) => self.assign(index, Reason::Redirect, |to| to[place] = old),
+                        None => dropped.push(part.to[place]),
+                    }
                     self.parts[index].is_movable = false;
                 }
+            }
+            if !dropped.is_empty() {
+                self.assign(index, Reason::Redirect, |to| to.retain(|it| !dropped.contains(it)));
+                self.parts[index].is_growth = true;
             }
         }
         failed
@@ -190,8 +199,11 @@ impl Model<'_> {
         };
         let room = |node: usize| self.nodes[node].room(part);
         let fitting = free().filter(|&node| part.lack(self.nodes[node].id) <= room(node));
-        let allowed =
-            fitting.filter(|&node| reason != Reason::Heal || self.may_heal(part, kept, node));
+        let allowed = fitting.filter(|&node| match reason {
+            Reason::Heal => self.may_heal(part, kept, node),
+            Reason::Growth => self.may_grow(part, node),
+            _ => true,
+        });
         let best = allowed.min_by_key(|&node| {
             let is_nearly_full = !self.fits(part, node, self.nearly_full());
             let Node { has_loads, is_resting, is_unstable, .. } = self.nodes[node];

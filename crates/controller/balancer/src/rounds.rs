@@ -158,8 +158,18 @@ impl Balancer {
             node.is_in_maintenance || down_for(node) >= threshold.min(TARGET_DOWN_TIME_MAX)
         });
         self.history.rest_targets(model, &failed, settings.rest, now);
+        // A proposal never starts, so it must neither delay the growth nor take its room.
+        if !settings.is_enabled && !may_return {
+            model.grow(problems);
+        }
         model.heal(problems, |node| !node.is_in_maintenance && down_for(node) >= threshold);
-        if model.make_way_for_healing() || may_return || problems.has(ProblemKind::NoLoads) {
+        if model.make_way_for_healing() || may_return {
+            return;
+        }
+        if settings.is_enabled {
+            model.grow(problems);
+        }
+        if problems.has(ProblemKind::NoLoads) {
             return;
         }
         // This goal waits neither for a dead broker nor for another partition's move, because both can last for ever.
@@ -324,7 +334,8 @@ fn split_due<'m, 'a>(
     let mut reorders = 0;
     model.changed().into_iter().partition(|part| {
         let running = part.input.reassignment.as_ref();
-        if !settings.is_enabled || running.is_some() && part.reason > Some(Reason::Redirect) {
+        let is_allowed = settings.is_enabled || part.is_growth && part.reason != Some(Reason::Heal);
+        if !is_allowed || running.is_some() && part.reason > Some(Reason::Redirect) {
             return false;
         }
         let new = || model.ids(part).filter(|&id| part.replica(id).is_none());

@@ -33,6 +33,8 @@ pub enum Reason {
     Heal,
     /// It cancels a running move whose target is down, cordoned or full, or that delays healing.
     Redirect,
+    /// It adds replicas to a topic that took the default number in a smaller cluster.
+    Growth,
     /// It returns a pinned partition to the brokers that it had before it was healed.
     Placement,
     /// It spreads the partition over more racks.
@@ -57,6 +59,7 @@ impl Reason {
         match self {
             Self::Heal => "heal",
             Self::Redirect => "redirect",
+            Self::Growth => "growth",
             Self::Placement => "placement",
             Self::Rack => "rack",
             Self::Disk => "disk",
@@ -109,6 +112,8 @@ pub enum ProblemKind {
     ManualMove,
     /// The load has not been uneven for long enough.
     Uneven,
+    /// A topic could have more replicas, but no broker has room for them.
+    NoRoomToGrow,
 }
 
 impl ProblemKind {
@@ -128,6 +133,7 @@ impl ProblemKind {
             Self::NoLoads => "no-loads",
             Self::ManualMove => "manual-move",
             Self::Uneven => "uneven",
+            Self::NoRoomToGrow => "no-room-to-grow",
         }
     }
 

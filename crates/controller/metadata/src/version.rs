@@ -51,6 +51,9 @@ pub(crate) const RULES: i16 = 7;
 /// from [`BALANCER`] on, so a cluster must not stop at those levels without need.
 pub const BALANCER_MARK: i16 = 8;
 
+/// The level from which a record marks the topics that took the default replication factor. No topic raises the level.
+pub(crate) const GROWTH: i16 = 8;
+
 /// The feature levels that this release supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER_MARK };
 

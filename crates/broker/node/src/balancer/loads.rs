@@ -1,5 +1,6 @@
 //! Builds the planner's input from the metadata and the brokers' DescribeLogDirs responses.
 
+use super::growth;
 use super::rates::{Counters, Rates};
 use crate::node::View;
 use crate::settings::{log_config, topic_config};
@@ -143,6 +144,7 @@ fn topic(source: &Source<'_>, topic: &TopicImage, logs: &Logs, rates: &Rates) ->
         id: topic.id,
         is_internal: name.starts_with('_') || CONNECT_TOPICS.contains(&name.as_str()),
         is_tiered: image.tier_topic(topic.id).is_some(),
+        growth_steps: growth::steps(view, topic, min_in_sync),
         retention: Some(retention(&log_config(&config, 0, 0), settings)),
         partitions: partitions.collect(),
         name,

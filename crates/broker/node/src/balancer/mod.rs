@@ -2,8 +2,9 @@
 //!
 //! A round asks each broker for its loads, plans on a background thread, and sends the moves to the controller. It
 //! stores no plan and awaits no reply, because the next round starts from the metadata again. So another broker can
-//! take over at any time.
+//! take over at any time. While the balancer is off, rounds run only to add replicas to topics that grow.
 
+mod growth;
 mod loads;
 mod planner;
 mod rates;
@@ -102,7 +103,7 @@ impl BalancerSubsystem {
             runner.planner.lock().outcome.take()
         {
             runner.schedule.activity = activity;
-            runner.status = Some(Arc::new(status));
+            runner.status = (!is_off(node, view)).then(|| Arc::new(status));
             *downtimes = Some((counted, now.monotonic_ms));
             events.into_iter().for_each(|event| node.events().record(NodeEvent::Balancer(event)));
         }
@@ -164,7 +165,7 @@ impl Runner {
             return;
         };
         let (view, me, planner) = (node.view(), node.me(), Arc::clone(&self.planner));
-        let is_enabled = mode(node, &view) == Mode::On;
+        let mode = mode(node, &view);
         let measure = measure_log_dirs(node, &view, now);
         self.schedule.record_round(&view, now.monotonic_ms);
         let server = Arc::clone(node.server());
@@ -173,7 +174,7 @@ impl Runner {
             let planner = &mut *planner.lock();
             planner.inherit(&downtimes);
             let source = loads::Source { view: &view, server: &server, me };
-            planner.plan(&source, &reports, is_enabled, now.monotonic_ms, out);
+            planner.plan(&source, &reports, mode, now.monotonic_ms, out);
         };
         out.run_task(Pool::Background, Box::new(task));
     }
@@ -230,10 +231,10 @@ fn runner_of(image: &Image) -> Option<BrokerId> {
 
 /// Whether this broker runs the rounds. A single broker has nothing to plan.
 fn runs_here(node: &Node, view: &View) -> bool {
-    !is_off(node, view)
-        && view.image.broker_count() > 1
+    view.image.broker_count() > 1
         && runner_of(&view.image) == Some(node.me())
         && node.is_registered(&view.image)
+        && (!is_off(node, view) || growth::is_pending(view))
 }
 
 impl Node {

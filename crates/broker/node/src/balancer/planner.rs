@@ -1,9 +1,9 @@
 //! The part of a round that runs on a background thread: it plans, and sends the commands.
 
-use super::BalancerEvent;
 use super::loads::{self, Reports, Source};
 use super::rates::Rates;
 use super::schedule::{Activity, interval_ms};
+use super::{BalancerEvent, Mode};
 use crate::node::View;
 use crate::outbox::Outbox;
 use headwater_balancer::{Balancer, Downtime, Move, Problem, ProblemKind, Round, Settings, Status};
@@ -57,21 +57,24 @@ impl Planner {
         &mut self,
         source: &Source<'_>,
         reports: &Reports,
-        is_enabled: bool,
+        mode: Mode,
         now_ms: u64,
         out: &mut Outbox,
     ) {
-        let view = source.view;
+        let (view, is_enabled) = (source.view, mode == Mode::On);
         let window_ms = interval_ms(view).saturating_mul(WINDOW_INTERVALS);
         self.rates.update(loads::counters(&view.image, reports), now_ms, window_ms);
         let cluster = loads::cluster(source, reports, &self.rates);
         let settings = settings(&view.settings, is_enabled, window_ms);
-        let Round { mut moves, new_problems, status } =
+        let Round { mut moves, mut new_problems, status } =
             self.balancer.step(&cluster, &settings, Duration::from_millis(now_ms));
         moves.truncate(MOVES_MAX);
         if is_enabled {
             self.elect_new_leaders(&view.image, out);
-            self.submit(view, &moves, out);
+        }
+        self.submit(view, &moves, mode, out);
+        if mode == Mode::Off {
+            new_problems.retain(|one| one.kind == ProblemKind::NoRoomToGrow);
         }
         let activity = if !moves.is_empty() || status.running_count > 0 {
             Activity::Moving
@@ -90,7 +93,7 @@ impl Planner {
         self.outcome = Some(Outcome { status, events, activity, downtimes: downtimes.collect() });
     }
 
-    fn submit(&mut self, view: &View, planned: &[Move], out: &mut Outbox) {
+    fn submit(&mut self, view: &View, planned: &[Move], mode: Mode, out: &mut Outbox) {
         let mut moves = Vec::with_capacity(planned.len());
         for one in planned {
             let partition =
@@ -103,7 +106,8 @@ impl Planner {
             moves.push(AutomaticMove { partition, partition_epoch, replicas });
         }
         // The controller cannot see a setting in the brokers' files. A command without moves tells it to record pins.
-        let is_first_use = view.settings.balancer_enable == Some(true)
+        let is_first_use = mode == Mode::On
+            && view.settings.balancer_enable == Some(true)
             && view.image.feature_level(version::FEATURE) >= version::FIRST
             && !view.image.has_used_balancer();
         if is_first_use || !moves.is_empty() {
@@ -134,9 +138,10 @@ impl Planner {
     }
 }
 
-/// An uneven load does not count, because a cluster with one large partition has it for ever.
+/// An uneven load does not count, because a cluster with one large partition has it for ever. Nor does a small disk.
 fn may_end_soon(problem: &Problem) -> bool {
-    !problem.kind.needs_operator() && problem.kind != ProblemKind::Uneven
+    !problem.kind.needs_operator()
+        && !matches!(problem.kind, ProblemKind::Uneven | ProblemKind::NoRoomToGrow)
 }
 
 fn state_of(image: &Image, id: TopicPartition) -> Option<&PartitionImage> {

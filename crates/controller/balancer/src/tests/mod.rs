@@ -1,5 +1,6 @@
 //! The planner against a cluster that carries its moves out.
 
+mod growth;
 mod manual;
 mod random;
 mod traps;

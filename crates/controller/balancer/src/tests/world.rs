@@ -95,6 +95,7 @@ impl World {
             id,
             is_internal: false,
             is_tiered: false,
+            growth_steps: Vec::new(),
             retention: None,
             partitions: partitions.collect(),
         };
@@ -236,7 +237,9 @@ impl World {
             let topic =
                 self.cluster.topics.iter_mut().find(|topic| topic.id == one.topic_id).unwrap();
             let partition = &mut topic.partitions[one.partition as usize];
-            assert_eq!(one.to.iter().collect::<BTreeSet<_>>().len(), one.from.len(), "{one:?}");
+            let most = topic.growth_steps.iter().copied().fold(one.from.len(), usize::max);
+            let count = one.to.iter().collect::<BTreeSet<_>>().len();
+            assert!((one.from.len()..=most).contains(&count), "{one:?}");
             let only_in = |all: &[BrokerId], other: &[BrokerId]| -> Vec<_> {
                 all.iter().copied().filter(|id| !other.contains(id)).collect()
             };

@@ -410,3 +410,72 @@ fn an_emptied_broker_gets_nothing_until_it_is_needed() {
         assert_eq!(is_excluded(&cluster, 2), stays);
     }
 }
+
+/// Topic `t` is created on one broker at this level, and then three more brokers join.
+fn grown_cluster(level: i16, topic: NewTopic, settings: &str) -> Cluster {
+    let server = ServerConfig::builder().file("server.properties", settings).unwrap().build();
+    let policy = Policy { configs: Arc::new(TableRules::of(server.unwrap())), ..Policy::free() };
+    let mut cluster = Cluster(TestCluster::default());
+    let features = vec![(version::FEATURE.into(), level)];
+    cluster.run(Command::InitializeCluster(InitializeCluster { cluster_id: "c".into(), features }));
+    for id in 1..=4 {
+        let features = vec![(version::FEATURE.into(), version::SUPPORTED)];
+        cluster.run(Command::RegisterBroker(RegisterBroker { features, ..broker(id) }));
+        if id == 1 {
+            let command = CreateTopics { topics: vec![topic.clone()], validate_only: false };
+            cluster.0.run_under(Command::CreateTopics(command), &policy).unwrap();
+        }
+    }
+    assert_eq!(cluster.level(), level, "a topic raises no level");
+    cluster
+}
+
+fn default_topic() -> NewTopic {
+    NewTopic { name: "t".into(), ..NewTopic::default() }
+}
+
+#[test]
+fn only_a_topic_with_the_default_factor_grows() {
+    let grow =
+        |level, topic, settings| grown_cluster(level, topic, settings).balance(0, &[1, 2, 3]);
+    let refused = ErrorCode::InvalidReplicationFactor;
+    let counted = NewTopic { replication_factor: 1, ..default_topic() };
+    let placed = NewTopic { assignments: vec![(PartitionIndex(0), ids(&[1]))], ..default_topic() };
+    assert_eq!(grow(version::GROWTH, default_topic(), ""), OK);
+    assert_eq!(grow(version::GROWTH, counted, ""), refused);
+    assert_eq!(grow(version::GROWTH, placed, ""), refused);
+    assert_eq!(grow(version::GROWTH, default_topic(), "default.replication.factor=1"), refused);
+    assert_eq!(grow(version::GROWTH - 1, default_topic(), ""), refused);
+}
+
+#[test]
+fn growth_needs_no_balancer_and_stays_within_three_replicas_and_the_rules() {
+    let mut cluster = grown_cluster(version::GROWTH, default_topic(), "");
+    cluster.set(ConfigResource::all_brokers(), "confluent.balancer.enable", "false");
+    assert_eq!(cluster.balance(0, &[2]), ErrorCode::PolicyViolation);
+    assert_eq!(cluster.balance(0, &[1, 2, 3, 4]), ErrorCode::InvalidReplicationFactor);
+    assert_eq!((cluster.balance(0, &[1, 2, 3]), cluster.is_marked(0)), (OK, true));
+    assert_eq!(cluster.state(0).min_in_sync(2), 1, "producers do not wait for the copies");
+    assert_eq!(cluster.balance(0, &[1, 2]), OK, "a target has failed");
+    cluster.catch_up(0);
+    assert_eq!(cluster.balance(0, &[1]), ErrorCode::InvalidReplicationFactor);
+    cluster.set(ConfigResource::all_brokers(), "topic.rules", "t:replicas=..2");
+    assert_eq!(cluster.balance(0, &[1, 2, 3]), ErrorCode::PolicyViolation);
+}
+
+#[test]
+fn an_operator_who_chooses_the_number_of_replicas_ends_the_growth() {
+    let planned =
+        |ids| Command::ReassignPlanned { command: reassignment(Some(ids)), unpins: false };
+    let grows_after = |running: &[i32], command| {
+        let mut cluster = grown_cluster(version::GROWTH, default_topic(), "");
+        assert_eq!(cluster.balance(0, running), OK);
+        cluster.run(command);
+        cluster.0.image.is_growing(cluster.id(0).topic)
+    };
+    assert!(grows_after(&[1], planned(&[2])), "a drain");
+    assert!(grows_after(&[1, 2], planned(&[1, 3])), "a drain of the new replica");
+    assert!(!grows_after(&[1], planned(&[1, 2])));
+    assert!(!grows_after(&[1], Command::ReassignPartitions(reassignment(Some(&[1])))));
+    assert!(!grows_after(&[1, 2, 3], Command::ReassignPartitions(reassignment(None))));
+}

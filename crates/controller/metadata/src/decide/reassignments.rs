@@ -5,7 +5,7 @@
 
 use super::admission::{Admission, TopicState};
 use super::configs::ElectionRules;
-use super::extensions::balancer;
+use super::extensions::{balancer, growth};
 use super::placement::Placer;
 use super::topics::check_assignment;
 use super::transition::{Transition, change_topic};
@@ -46,6 +46,11 @@ pub(super) fn reassign_and_pin(
     let admission = Admission::new(out.image(), context);
     for request in &command.partitions {
         let planned = plan(out.image(), command, request, &admission, context);
+        if let Ok((topic, _)) = planned
+            && ends_growth(out.image(), topic, request, is_pinned)
+        {
+            growth::unmark(out, topic)?;
+        }
         if let Ok((topic, Some(new))) = &planned {
             let old = out.image().topic(*topic).and_then(|it| it.partition(request.partition));
             let before = old.map(PartitionImage::target_replicas).unwrap_or_default();
@@ -75,6 +80,23 @@ pub(super) fn reassign_and_pin(
     emptied::release(out, joined)?;
     emptied::record(out, left, context)?;
     Ok(results)
+}
+
+/// Whether an operator chooses fewer replicas than growth would give, or cancels new ones. A drain chooses no number.
+fn ends_growth(
+    image: &Image,
+    topic: TopicId,
+    request: &Reassignment,
+    is_pinned: Option<bool>,
+) -> bool {
+    let Some(old) = image.topic(topic).and_then(|it| it.partition(request.partition)) else {
+        return false;
+    };
+    match &request.replicas {
+        None => old.adding_replicas.len() > old.removing_replicas.len(),
+        Some(target) if target.len() >= DEFAULT_REPLICATION_FACTOR_MAX => false,
+        Some(target) => is_pinned == Some(true) || target.len() != old.target_replicas().len(),
+    }
 }
 
 /// Validates a reassignment with Kafka's checks, in Kafka's order. Returns the partition's new state if it changes.

@@ -2,7 +2,7 @@
 
 use super::admission::Admission;
 use super::configs::ElectionRules;
-use super::extensions::{balancer, check_not_mirrored, dead_letters, tiers};
+use super::extensions::{balancer, check_not_mirrored, dead_letters, growth, tiers};
 use super::placement::Placer;
 use super::topics::{
     all_fenced, check_assignment, check_cluster_size, duplicates, fenced, make_absent_eligible,
@@ -61,6 +61,9 @@ pub(super) fn create_partitions(
                     out.emit(Kind::Partition(partition.to_record(topic.id, index)))?;
                 }
                 balancer::set_pins(out, topic.id, assigned, true, context)?;
+                if more.assignments.is_some() {
+                    growth::unmark(out, topic.id)?;
+                }
                 Ok(())
             }
         };

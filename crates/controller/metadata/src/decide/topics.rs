@@ -3,7 +3,7 @@
 use super::admission::{self, Admission, TopicState};
 use super::capacity::Room;
 use super::configs::ElectionRules;
-use super::extensions::{balancer, dead_letters, tiers};
+use super::extensions::{balancer, dead_letters, growth, tiers};
 use super::placement::Placer;
 use super::{DecideContext, Emitter, check_item_count, emptied};
 use crate::command::{
@@ -398,6 +398,7 @@ fn emit_topic(
         ElectionRules::of_configs(out.image(), &plan.configs, context),
     );
     emit_records(out, id, &topic.name, &plan.configs, &plan.partitions)?;
+    growth::mark_new(out, id, topic, context)?;
     let assigned = topic.assignments.iter().map(|(index, _)| *index).collect();
     balancer::set_pins(out, id, assigned, true, context)?;
     emptied::release(out, plan.partitions.iter().flat_map(|one| one.replicas.iter().copied()))?;

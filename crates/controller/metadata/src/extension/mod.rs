@@ -76,6 +76,11 @@ pub(crate) enum Record {
         partition: TopicPartition,
         replicas: Vec<BrokerId>,
     },
+    /// Marks a topic that gains replicas as brokers join, or removes that mark.
+    GrowthMark {
+        topic: TopicId,
+        is_set: bool,
+    },
 }
 
 impl Record {
@@ -104,6 +109,7 @@ impl Record {
             | Self::RemoveTierDeletion(_) => version::TIERS,
             Self::MoveMark { .. } | Self::Pins { .. } => version::BALANCER,
             Self::Placement { .. } => version::PLACEMENTS,
+            Self::GrowthMark { .. } => version::GROWTH,
         }
     }
 }

@@ -318,6 +318,7 @@ fn records_keep_their_bytes() {
             },
             "wgEZChQKEAEBAQEBAQEBAQEBAQEBAQEQARIBAw",
         ),
+        (Record::GrowthMark { topic: ID, is_set: true }, "ygEUChABAQEBAQEBAQEBAQEBAQEBEAE"),
     ] {
         assert_eq!(record.stored_value(), expected, "{record:?}");
         let kind = record.wrap();

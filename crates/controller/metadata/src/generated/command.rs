@@ -630,7 +630,7 @@ pub mod extension_reply {
 pub struct ExtensionRecord {
     #[prost(
         oneof = "extension_record::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17, 22, 23, 24"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17, 22, 23, 24, 25"
     )]
     pub kind: ::core::option::Option<extension_record::Kind>,
 }
@@ -682,6 +682,8 @@ pub mod extension_record {
         Pins(super::Pins),
         #[prost(message, tag = "24")]
         Placement(super::Placement),
+        #[prost(message, tag = "25")]
+        GrowthMark(super::GrowthMark),
     }
 }
 /// An ACL or a filter, with Kafka's numbers. Only a filter may lack a text.
@@ -1163,6 +1165,14 @@ pub struct Pins {
     #[prost(int32, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<i32>,
     #[prost(bool, tag = "3")]
+    pub is_set: bool,
+}
+/// It exists from `headwater.version` 8 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrowthMark {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bool, tag = "2")]
     pub is_set: bool,
 }
 /// It exists from `headwater.version` 7 on.

@@ -1,7 +1,7 @@
-//! The balancer's durable state: its running moves, the pinned partitions, the excluded brokers, and whether it is on by
-//! default.
+//! The balancer's durable state: its running moves, the pinned partitions, the topics that grow, the excluded brokers,
+//! and whether it is on by default.
 
-use super::{ConfigResource, ConfigResourceKind, Image, PartitionImage};
+use super::{ConfigResource, ConfigResourceKind, Image, PartitionImage, TopicImage};
 use crate::extension::Record;
 use crate::record::{ConfigRecord, Kind};
 use headwater_types::{BrokerId, PartitionIndex, TopicId, TopicPartition};
@@ -27,6 +27,8 @@ pub(super) struct Marks {
     pins: RedBlackTreeMapSync<TopicId, BTreeSet<PartitionIndex>>,
     /// The operator's placement of each pinned partition that healing has moved away from it.
     placements: RedBlackTreeMapSync<TopicPartition, Vec<BrokerId>>,
+    /// The topics that took the default replication factor while the cluster had too few brokers.
+    growing: RedBlackTreeSetSync<TopicId>,
 }
 
 impl Marks {
@@ -71,7 +73,16 @@ impl Marks {
         }
     }
 
+    pub fn mark_growth(&mut self, topic: TopicId, is_set: bool) {
+        if is_set {
+            self.growing.insert_mut(topic);
+        } else {
+            self.growing.remove_mut(&topic);
+        }
+    }
+
     pub fn remove_topic(&mut self, topic: TopicId) {
+        self.mark_growth(topic, false);
         self.pins.remove_mut(&topic);
         for partition in self.moves.clone().iter().filter(|one| one.topic == topic) {
             self.moves.remove_mut(partition);
@@ -87,10 +98,9 @@ impl Marks {
         let placements = self.placements.iter();
         let placements = placements
             .map(|(&partition, ids)| Record::Placement { partition, replicas: ids.clone() });
-        moves.chain(placements).chain(self.pins.iter().map(|(&topic, pins)| Record::Pins {
-            topic,
-            partitions: pins.iter().copied().collect(),
-            is_set: true,
+        let growing = self.growing.iter().map(|&topic| Record::GrowthMark { topic, is_set: true });
+        moves.chain(placements).chain(growing).chain(self.pins.iter().map(|(&topic, pins)| {
+            Record::Pins { topic, partitions: pins.iter().copied().collect(), is_set: true }
         }))
     }
 }
@@ -115,6 +125,16 @@ impl Image {
     /// Whether the balancer is moving this partition.
     pub fn is_automatic_move(&self, partition: TopicPartition) -> bool {
         self.extensions.balancer.moves.contains(&partition)
+    }
+
+    /// The topics that gain replicas as brokers join. Some may have all their replicas already.
+    pub fn growing_topics(&self) -> impl Iterator<Item = &TopicImage> {
+        self.extensions.balancer.growing.iter().filter_map(|&id| self.topic(id)).map(|it| &**it)
+    }
+
+    /// Whether a topic is one of [`Image::growing_topics`].
+    pub fn is_growing(&self, topic: TopicId) -> bool {
+        self.extensions.balancer.growing.contains(&topic)
     }
 
     /// Whether an operator has chosen this partition's replicas.

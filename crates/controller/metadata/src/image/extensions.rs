@@ -61,6 +61,7 @@ impl Extensions {
             Record::RemoveTierDeletion(id) => _ = self.tiers.deletions.remove_mut(&id),
             Record::MoveMark { partition, is_set } => self.balancer.mark_move(partition, is_set),
             Record::Placement { partition, replicas } => self.balancer.place(partition, replicas),
+            Record::GrowthMark { topic, is_set } => self.balancer.mark_growth(topic, is_set),
             Record::Pins { topic, partitions, is_set } => {
                 self.balancer.pin(topic, partitions, is_set)
             }

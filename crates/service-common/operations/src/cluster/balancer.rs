@@ -74,6 +74,7 @@ impl Move {
         match self.reason.as_str() {
             "heal" => "rebuild a lost replica",
             "redirect" => "cancel a move that is stuck or delays healing",
+            "growth" => "add replicas for the new brokers",
             "placement" => "return to its pinned brokers",
             "rack" => "spread over the racks",
             "disk" => "a disk is above the limit",

@@ -70,6 +70,7 @@ impl Loads {
             id: TopicId::ZERO,
             is_internal: false,
             is_tiered: false,
+            growth_steps: Vec::new(),
             retention: None,
             partitions,
         });

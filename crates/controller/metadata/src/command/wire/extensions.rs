@@ -106,6 +106,10 @@ impl Wire for Record {
                 partition: Some(partition.write()),
                 replicas: replicas.iter().map(|id| id.0).collect(),
             }),
+            Self::GrowthMark { topic, is_set } => RecordKind::GrowthMark(message::GrowthMark {
+                topic: topic.write(),
+                is_set: *is_set,
+            }),
             Self::Pins { topic, partitions, is_set } => RecordKind::Pins(message::Pins {
                 topic: topic.write(),
                 partitions: partitions.iter().map(|index| index.0).collect(),
@@ -148,6 +152,9 @@ impl Wire for Record {
                 partition: required(partition, "partition")?,
                 replicas: replicas.into_iter().map(BrokerId).collect(),
             },
+            RecordKind::GrowthMark(message::GrowthMark { topic, is_set }) => {
+                Self::GrowthMark { topic: Wire::read(topic)?, is_set }
+            }
             RecordKind::Pins(message::Pins { topic, partitions, is_set }) => Self::Pins {
                 topic: Wire::read(topic)?,
                 partitions: partitions.into_iter().map(PartitionIndex).collect(),

@@ -5,6 +5,7 @@
 
 use super::emit;
 use crate::command::{CommandError, CommandReply, ItemResult};
+use crate::decide::admission::{Admission, TopicState};
 use crate::decide::configs::ElectionRules;
 use crate::decide::transition::Transition;
 use crate::decide::{
@@ -12,9 +13,10 @@ use crate::decide::{
     reassignments,
 };
 use crate::extension::{AutomaticMove, Record};
-use crate::image::{BALANCER_ENABLE, ConfigResource, Image, PartitionImage};
+use crate::image::{BALANCER_ENABLE, ConfigResource, Image, PartitionImage, TopicImage};
 use crate::record::Kind;
 use crate::version;
+use headwater_types::topics::DEFAULT_REPLICATION_FACTOR_MAX;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
 
 pub(in crate::decide) fn start_moves(
@@ -24,7 +26,9 @@ pub(in crate::decide) fn start_moves(
     context: &DecideContext<'_>,
 ) -> Result<CommandReply, CommandError> {
     check_item_count(moves.len())?;
-    if cluster_setting(out.image()) == Some(false) {
+    // Topics grow even while the balancer is off.
+    let is_growth = !moves.is_empty() && moves.iter().all(|one| changes_count(out.image(), one));
+    if cluster_setting(out.image()) == Some(false) && !is_growth {
         return Err(CommandError::new(ErrorCode::PolicyViolation, "The balancer is turned off."));
     }
     record_use(out)?;
@@ -41,6 +45,11 @@ pub(in crate::decide) fn start_moves(
         results.push(planned.map(drop));
     }
     Ok(CommandReply::Items(results))
+}
+
+fn changes_count(image: &Image, AutomaticMove { partition, replicas, .. }: &AutomaticMove) -> bool {
+    let old = image.topic(partition.topic).and_then(|topic| topic.partition(partition.partition));
+    old.is_some_and(|old| old.target_replicas().len() != replicas.len())
 }
 
 /// The replicas to which a partition shall return after a move, if an operator has chosen them or excluded its topic.
@@ -97,9 +106,7 @@ fn plan(
     if old.leader.is_none() {
         return Err(ErrorCode::LeaderNotAvailable.into());
     }
-    if wanted.replicas.len() != old.target_replicas().len() {
-        return Err(ErrorCode::InvalidReplicationFactor.into());
-    }
+    check_count(image, topic, old, wanted.replicas.len(), context)?;
     // A new pin does not change the epoch, so the plan may not know it.
     let is_online = |id: &BrokerId| image.broker(*id).is_some_and(|one| old.is_online_on(one));
     let heals = old.replicas.iter().any(|id| !is_online(id) && !wanted.replicas.contains(id));
@@ -126,6 +133,26 @@ fn plan(
     transition.elect_preferred = added.is_empty() && !old.is_reassigning();
     reassignments::begin(&mut transition, &wanted.replicas);
     Ok(transition.finish())
+}
+
+/// A move keeps the number of replicas, unless it grows a marked topic or takes such growth back.
+fn check_count(
+    image: &Image,
+    topic: &TopicImage,
+    old: &PartitionImage,
+    count: usize,
+    context: &DecideContext<'_>,
+) -> ItemResult<()> {
+    let (original, target) = (old.original_replicas().len(), old.target_replicas().len());
+    if count == target || (original..target).contains(&count) {
+        return Ok(());
+    }
+    if count < target || count > DEFAULT_REPLICATION_FACTOR_MAX || !image.is_growing(topic.id) {
+        return Err(ErrorCode::InvalidReplicationFactor.into());
+    }
+    let with = |replicas| TopicState { replicas, ..TopicState::of(topic) };
+    let admission = Admission::new(image, context);
+    admission.check(image, &topic.name, Some(with(original)), with(count), context)
 }
 
 fn check_targets(image: &Image, old: &PartitionImage, added: &[BrokerId]) -> ItemResult<()> {

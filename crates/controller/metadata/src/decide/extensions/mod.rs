@@ -3,6 +3,7 @@
 
 pub(super) mod balancer;
 pub(super) mod dead_letters;
+pub(super) mod growth;
 pub(super) mod mirrors;
 pub(super) mod quotas;
 #[cfg(test)]

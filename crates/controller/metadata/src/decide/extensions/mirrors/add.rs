@@ -4,12 +4,12 @@ use super::{emit, epoch_above, frozen, invalid, put_topic, raise_epochs};
 use crate::command::{CommandError, CommandReply, ItemResult, MorePartitions, NewTopic};
 use crate::decide::admission::Admission;
 use crate::decide::configs::ElectionRules;
-use crate::decide::extensions::{dead_letters, tiers};
+use crate::decide::extensions::{dead_letters, growth, tiers};
 use crate::decide::topic_changes::plan_new_partitions;
 use crate::decide::topics::{check_cluster_size, emit_records, make_absent_eligible, plan};
 use crate::decide::{DecideContext, Emitter, Placer, check_item_count};
 use crate::extension::{Mirror, MirrorState, MirrorTopic, Record, SourceTopic};
-use crate::image::TopicImage;
+use crate::image::{Image, TopicImage};
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::{Kind, RemoveTopicRecord};
 use headwater_types::topics::INTERNAL_TOPICS;
@@ -89,7 +89,7 @@ fn add_one(
             out.emit(Kind::RemoveTopic(RemoveTopicRecord { topic_id: Some(own.id.into()) }))?;
             let mut source = SourceTopic { epoch, ..source.clone() };
             if let Some(old) = old {
-                keep_settings(old, &mut source.topic);
+                keep_settings(&image, old, &mut source.topic);
             }
             let id = create_topic(out, &source, old.map(AsRef::as_ref), placer, context)?;
             put_topic(out, new_entry(id, mirror.state))
@@ -130,13 +130,14 @@ fn add_one(
 }
 
 /// Gives a new copy those settings of the old one that the mirror does not set.
-fn keep_settings(old: &TopicImage, new: &mut NewTopic) {
+fn keep_settings(image: &Image, old: &TopicImage, new: &mut NewTopic) {
     for (name, value) in old.configs.iter() {
         if new.configs.iter().all(|(known, _)| **known != **name) {
             new.configs.push((name.to_string(), Some(value.to_string())));
         }
     }
     if new.replication_factor == -1
+        && !image.is_growing(old.id)
         && let Some((_, first)) = old.partitions().next()
     {
         let count = first.replicas.len().saturating_sub(first.adding_replicas.len());
@@ -175,6 +176,7 @@ pub(in crate::decide) fn create_topic(
         dead_letters::mark(out, &source.topic.name)?;
     }
     emit_records(out, id, &source.topic.name, &planned.configs, &planned.partitions)?;
+    growth::mark_new(out, id, &source.topic, context)?;
     Ok(id)
 }
 
