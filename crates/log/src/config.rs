@@ -45,7 +45,7 @@ pub enum CompressionChoice {
 pub struct LogConfig {
     /// `segment.bytes`: the log rolls a new segment if an append would exceed this size.
     pub segment_bytes: u32,
-    /// `segment.ms`: a segment is closed when its records span more than this.
+    /// `segment.ms`: a segment is closed when its first record arrived longer ago than this.
     pub segment_ms: i64,
     /// `segment.jitter.ms`: the maximum jitter that is subtracted from `segment_ms`. It differs for each segment.
     pub segment_jitter_ms: i64,
@@ -55,6 +55,9 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `retention.ms`.
     pub retention_ms: Option<u64>,
+    /// Whether `retention_ms` counts from the records' timestamps, as in Apache Kafka, and `segment_ms` limits their span
+    /// too. Otherwise retention counts from the later of timestamp and arrival.
+    pub retention_by_timestamp: bool,
     /// `retention.bytes`.
     pub retention_bytes: Option<u64>,
     /// `flush.messages`: a sync is due after this many records.
@@ -119,6 +122,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             retention_ms: Some(7 * 24 * 3_600_000),
+            retention_by_timestamp: true,
             retention_bytes: None,
             flush_messages: u64::MAX,
             flush_ms: u64::MAX,

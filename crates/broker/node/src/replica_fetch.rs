@@ -16,12 +16,14 @@
 //! * A per-partition flag reports that the follower refuses to truncate, because the leader lacks committed records.
 //!   The leader then gives up its leadership.
 //! * Each partition of the response says which tombstones compaction may have removed.
+//! * For a follower that is catching up, it also says when the records arrived. Otherwise each new replica would begin
+//!   their retention again.
 
 use bytes::Bytes;
 use headwater_metadata::image::Image;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, PartitionData};
 use headwater_replication::RemovedMarkers;
-use headwater_types::{BrokerId, EndOffset, Uuid};
+use headwater_types::{BrokerId, EndOffset, Now, Uuid};
 
 /// Tag of the incarnation id in a request: 16 bytes.
 const INCARNATION_TAG: u32 = 10_000;
@@ -41,6 +43,9 @@ const REFUSES_TRUNCATION_TAG: u32 = 10_004;
 /// The tag of a response partition's `RemovedMarkers`, which tracks the tombstones and transaction markers that
 /// compaction may have removed. The payload is `end` and then `count`, each a big-endian int64.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
+/// The tag of the time by which a response partition's records had arrived, and the leader's current time. Each is a
+/// big-endian int64.
+const ARRIVAL_TAG: u32 = 10_001;
 
 /// One incarnation of a broker, as the controller has registered it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,6 +183,25 @@ pub fn removed_markers(data: &PartitionData) -> RemovedMarkers {
             count: u64::from_be_bytes(count),
         },
         _ => RemovedMarkers::default(),
+    }
+}
+
+/// Tells the follower that the leader has had the response's records since `arrived_ms`.
+pub fn set_arrival(data: &mut PartitionData, arrived_ms: i64, now: Now) {
+    let field = [arrived_ms.to_be_bytes(), now.wall_ms.to_be_bytes()].concat();
+    data.unknown_tagged_fields.insert(ARRIVAL_TAG, Bytes::from(field));
+}
+
+/// When a response's records arrived in the cluster, or `now` if the leader does not say. If the two brokers' clocks
+/// differ, the one that makes the records younger counts.
+pub fn arrived_ms(data: &PartitionData, now: Now) -> i64 {
+    match data.unknown_tagged_fields.get(ARRIVAL_TAG).map(|field| field.as_chunks().0) {
+        Some(&[arrived, sent]) => {
+            let (arrived_ms, sent_ms) = (i64::from_be_bytes(arrived), i64::from_be_bytes(sent));
+            let age_ms = sent_ms.min(now.wall_ms).saturating_sub(arrived_ms);
+            now.wall_ms.saturating_sub(age_ms.max(0))
+        }
+        _ => now.wall_ms,
     }
 }
 

@@ -6,8 +6,8 @@ use headwater_log::{
 };
 use headwater_metadata::config::{
     BrokerConfig, CompressionType, ConfigSource, DescribedConfig,
-    Durability as ConfiguredDurability, Layers, RecordValidation, ServerConfig, TimestampType,
-    TopicConfig, describe_topic,
+    Durability as ConfiguredDurability, Layers, Mirroring, RecordValidation, ServerConfig,
+    TimestampType, TopicConfig, describe_topic,
 };
 use headwater_metadata::image::{
     ConfigResource, Configs, Image, MIN_IN_SYNC_UNSET, TopicImage, default_min_in_sync,
@@ -54,6 +54,10 @@ pub(crate) fn topic_config(
     // Never compact a tiered topic, even if the cluster's default `cleanup.policy` has changed to `compact` since
     // tiering began.
     config.cleanup_policy.compact &= config.tier.is_none();
+    // A mirror sets `retention.ms` on each copy, and a Streams application on the changelog of each window store. No user
+    // has asked for event time there, and it would delete a backfill or the state that a backfill has built.
+    let is_changelog = config.cleanup_policy.compact && topic.name.ends_with("-changelog");
+    config.retention_by_timestamp &= config.mirroring == Mirroring::No && !is_changelog;
     Arc::new(config)
 }
 
@@ -164,6 +168,7 @@ pub(crate) fn log_config(
         segment_index_bytes: unsigned(config.segment_index_bytes),
         index_interval_bytes: unsigned(config.index_interval_bytes),
         retention_ms: u64::try_from(config.retention_ms).ok().filter(|_| config.tier.is_none()),
+        retention_by_timestamp: config.retention_by_timestamp,
         retention_bytes: u64::try_from(config.retention_bytes)
             .ok()
             .filter(|_| config.tier.is_none()),

@@ -28,6 +28,14 @@ enum SetVerdict {
     Duplicate(BatchMetadata),
 }
 
+/// The broker's times of an append.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AppendTimes {
+    pub now_ms: i64,
+    /// When the batches arrived in the cluster. It is before `now_ms` only on a follower that is catching up.
+    pub arrived_ms: i64,
+}
+
 impl Log {
     /// Appends batches at the end of the log, as its leader in `epoch`: either all of them or none.
     ///
@@ -51,7 +59,8 @@ impl Log {
         }
         let log_append_time =
             (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms);
-        self.append_assigned(&placed, now_ms, Some(options.origin), log_append_time)
+        let times = AppendTimes { now_ms, arrived_ms: now_ms };
+        self.append_assigned(&placed, times, Some(options.origin), log_append_time)
     }
 
     /// Runs `append` as on a full disk, if `error` is set. A retry of a stored batch then still gets its offset, and no
@@ -78,7 +87,7 @@ impl Log {
     pub(super) fn append_assigned(
         &mut self,
         batches: &[AssignedBatch],
-        now_ms: i64,
+        times: AppendTimes,
         origin: Option<Origin>,
         log_append_time: Option<i64>,
     ) -> Result<Appended, AppendError> {
@@ -102,20 +111,21 @@ impl Log {
                 .map(|batch| batch.head.largest_timestamp())
                 .max()
                 .unwrap_or(-1),
+            arrived_ms: times.arrived_ms,
         };
         let was_closed = self.active.as_ref().is_none_or(|active| active.file.is_none());
         let written = self
             .rejection
             .as_deref()
             .map_or(Ok(()), |error| Err(AppendError::Full(error.clone())))
-            .and_then(|()| self.prepare_segment(&incoming, first.head.base, now_ms))
+            .and_then(|()| self.prepare_segment(&incoming, first.head.base, times.now_ms))
             .and_then(|rolled| self.write(batches, bytes).map(|()| rolled));
         if let Err(AppendError::Full(_)) = &written {
             self.refused_sequences.record(&first.head);
         }
         let rolled = written?;
         batches.iter().for_each(|batch| self.refused_sequences.handle_append(&batch.head));
-        let records = self.apply_append(batches, bytes, staged, now_ms);
+        let records = self.apply_append(batches, bytes, staged, times);
         if (was_closed || rolled) && self.disk.spare_handles() == 0 {
             self.sync_and_close_files().map_err(AppendError::Offline)?;
         }
@@ -208,7 +218,7 @@ impl Log {
         let rolls = match &self.active {
             None => false,
             Some(active)
-                if active.must_roll(incoming, &self.config, now_ms)
+                if active.must_roll(incoming, &self.config)
                     || buggify::fires("log: a segment is full") =>
             {
                 active.size > 0
@@ -346,11 +356,15 @@ impl Log {
         batches: &[AssignedBatch],
         bytes: usize,
         staged: StagedUpdates,
-        now_ms: i64,
+        AppendTimes { now_ms, arrived_ms }: AppendTimes,
     ) -> u64 {
         let heads = || batches.iter().map(|batch| &batch.head);
-        let aborted = self.producers.commit(staged);
+        let aborted = self.producers.commit(staged, arrived_ms);
+        let mut begins_segment = false;
         if let Some(active) = &mut self.active {
+            if active.size == 0 {
+                (begins_segment, active.created_ms) = (true, arrived_ms);
+            }
             heads().for_each(|head| active.index_batch(head, &self.config));
             active.aborted.extend(aborted);
             active.modified_ms = now_ms;
@@ -358,6 +372,10 @@ impl Log {
         for head in heads() {
             self.epochs_dirty |= self.epochs.assign(head.epoch, head.base);
             self.log_end = self.log_end.max(EndOffset::after(Offset(head.last)));
+        }
+        self.arrivals.record(arrived_ms, now_ms);
+        if begins_segment {
+            self.mark_arrivals(self.log_end.0);
         }
         let records = heads().map(|head| u64::try_from(head.count).unwrap_or(0)).sum();
         self.sync.record_write(records, bytes, now_ms);

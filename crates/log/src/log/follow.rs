@@ -4,6 +4,7 @@
 //! and later truncations depend on both, so they are checked here.
 
 use super::Log;
+use super::append::AppendTimes;
 use super::append_rules::{AssignedBatch, ValidatedBatch};
 use super::types::Appended;
 use crate::batch::ValidBatch;
@@ -29,6 +30,21 @@ impl Log {
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Appended, FollowError> {
+        self.append_backlog(batches, epoch, now_ms, now_ms)
+    }
+
+    /// Like [`append_fetched`](Self::append_fetched), for batches that the leader has had since `arrived_ms`. Their
+    /// retention counts from then.
+    ///
+    /// # Errors
+    /// As for `append_fetched`.
+    pub fn append_backlog(
+        &mut self,
+        batches: Vec<ValidBatch>,
+        epoch: LeaderEpoch,
+        arrived_ms: i64,
+        now_ms: i64,
+    ) -> Result<Appended, FollowError> {
         self.check_online()?;
         let placed = self.validate_fetched(batches, epoch)?;
         let start = self.log_start;
@@ -43,7 +59,7 @@ impl Log {
                 error => AppendError::Offline(self.handle_change_error(error)),
             })?;
         }
-        let appended = self.append_set(&placed, now_ms);
+        let appended = self.append_set(&placed, AppendTimes { now_ms, arrived_ms });
         // `restart_at` may have lowered the log start offset. Restore it even if the append failed, so that deleted
         // records do not become readable.
         if self.log_start < start {
@@ -56,7 +72,7 @@ impl Log {
     fn append_set(
         &mut self,
         placed: &[AssignedBatch],
-        now_ms: i64,
+        times: AppendTimes,
     ) -> Result<Appended, FollowError> {
         let mut appended = self.nothing_appended();
         let mut rest = placed;
@@ -64,7 +80,7 @@ impl Log {
             if set.is_empty() {
                 break;
             }
-            let done = self.append_assigned(set, now_ms, None, None)?;
+            let done = self.append_assigned(set, times, None, None)?;
             appended = Appended {
                 first: if appended.bytes == 0 { done.first } else { appended.first },
                 bytes: appended.bytes + done.bytes,

@@ -1,4 +1,5 @@
-//! When a future replica replaces a log, it inherits the old log's start offset, leader epochs and producer state.
+//! When a future replica replaces a log, it inherits the old log's start offset, leader epochs, arrival times and
+//! producer state.
 
 use super::Log;
 use crate::error::OpenError;
@@ -24,6 +25,7 @@ impl Log {
         }
         self.log_start = self.log_start.max(from.log_start);
         self.cleaned_to = from.cleaned_to;
+        self.arrivals = from.arrivals.copy();
         self.producers = from.producers.copy();
         self.epochs = from.epochs.clone();
         self.epochs_dirty = true;

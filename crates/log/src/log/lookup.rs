@@ -204,7 +204,7 @@ impl Log {
 
     /// The last entry of a closed segment's time index for which `before` is true. `None` if there is none, or the
     /// index cannot be read.
-    fn time_entry(&self, base: i64, before: impl Fn(&Entry) -> bool) -> Option<Entry> {
+    pub(super) fn time_entry(&self, base: i64, before: impl Fn(&Entry) -> bool) -> Option<Entry> {
         let file = self.disk.open_shared(&self.path(base, FileKind::TimeIndex)).ok()?;
         let before = |bytes: &[u8; time_index::ENTRY_BYTES]| before(&Entry::parse(bytes));
         let entry = last_chunk_before(&*file, before).ok().flatten();

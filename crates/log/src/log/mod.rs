@@ -3,11 +3,12 @@
 //! [`Log`] holds all state, and each operation has its own file: [`open`], [`recovery`], [`resume`] and [`epochs`],
 //! [`append`], [`follow`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`], [`resync`] and
 //! [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`], [`tiering`]. The file formats are in
-//! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`] and [`coverage`].
+//! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`], [`coverage`] and [`arrivals`].
 
 mod aborted;
 mod append;
 mod append_rules;
+mod arrivals;
 mod clean;
 mod cold;
 mod coverage;
@@ -92,10 +93,11 @@ use crate::disk::{Disk, DiskError, DiskFile};
 use crate::error::EpochEnd;
 use crate::journal::Journal;
 use crate::reserve::Reserve;
+use arrivals::Arrivals;
 use coverage::Coverage;
 use damage::Quarantine;
 use epoch_cache::EpochCache;
-use headwater_types::{EndOffset, LeaderEpoch, Offset};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, ProducerId};
 use producer_state::ProducerStateManager;
 use read::Cursors;
 use refused::RefusedSequences;
@@ -123,6 +125,7 @@ pub struct Log {
     log_end: EndOffset,
     /// The log end when the log was opened, lowered by later truncations. It is never above `log_end`.
     end_at_open: EndOffset,
+    arrivals: Arrivals,
     producers: ProducerStateManager,
     refused_sequences: RefusedSequences,
     epochs: EpochCache,
@@ -236,6 +239,11 @@ impl Log {
     /// The producers that the log remembers.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         self.producers.list()
+    }
+
+    /// The broker's time of a producer's last batch or transaction marker, if the log remembers the producer.
+    pub fn producer_written_ms(&self, producer: ProducerId) -> Option<i64> {
+        self.producers.get(producer.0)?.written_ms
     }
 
     /// The producer of the oldest open transaction.

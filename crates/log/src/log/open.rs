@@ -3,6 +3,7 @@
 //! After a clean shutdown, only file names, sizes and the ends of the segments are checked. Otherwise the segments from
 //! the recovery point on are checked batch by batch (see `recovery.rs`).
 
+use super::arrivals::Arrivals;
 use super::clean::finish_swaps;
 use super::damage::Quarantine;
 use super::epoch_cache::EpochCache;
@@ -104,6 +105,7 @@ impl Log {
             log_start: checkpointed.log_start,
             log_end: checkpointed.log_start.as_end(),
             end_at_open: EndOffset(0),
+            arrivals: Arrivals::default(),
             producers: ProducerStateManager::default(),
             refused_sequences: RefusedSequences::default(),
             epochs: EpochCache::default(),
@@ -171,6 +173,7 @@ impl Log {
             false => entries,
         };
         self.load_coverage(&entries)?;
+        let has_arrivals = Self::has_arrivals(&entries);
         let mut inventory = self.take_inventory(entries, now_ms)?;
         let stored_epochs = self.load_epochs()?;
         // Read the damage file first, because newly found damage overwrites it.
@@ -197,7 +200,7 @@ impl Log {
             self.cleaned_to = Offset(0);
         }
         self.reconcile_epochs(stored_epochs)?;
-        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.load_arrivals(has_arrivals, now_ms)?;
         self.check_ends(kind)?;
         if let Some(recorded) = recorded {
             self.recheck_damage(&recorded)?;
@@ -307,7 +310,6 @@ impl Log {
             modified_ms,
             largest_timestamp: Mutex::new(None),
             unindexed_found: OnceLock::new(),
-            first_timestamp: OnceLock::new(),
             aborted: Default::default(),
             verified,
         };

@@ -67,6 +67,14 @@ impl Removal {
     }
 }
 
+/// Which log decides that records are too old.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expiry {
+    Own,
+    /// The leader decides, and moves this log's start offset.
+    Leaders,
+}
+
 impl Log {
     /// Deletes the records before an offset (DeleteRecords). The next [`apply_retention`](Self::apply_retention)
     /// removes whole segments. Returns the log start offset, which is durable once it is checkpointed.
@@ -109,6 +117,7 @@ impl Log {
         now_ms: i64,
         high_watermark: EndOffset,
     ) -> Result<RetentionOutcome, ChangeError> {
+        self.store_arrivals(now_ms);
         self.tidy_up(now_ms, high_watermark)?;
         let start_before = self.log_start;
         let mut outcome = RetentionOutcome::default();
@@ -120,7 +129,8 @@ impl Log {
         Ok(outcome)
     }
 
-    /// All steps of [`apply_retention`](Self::apply_retention) except the removal of segments.
+    /// All steps of [`apply_retention`](Self::apply_retention) except the removal of segments and
+    /// [`store_arrivals`](Self::store_arrivals).
     ///
     /// # Errors
     /// When a file cannot be removed.
@@ -141,7 +151,7 @@ impl Log {
     }
 
     /// Expires the least recently active producers until `kept` are left, and returns how many it has expired. A
-    /// producer stays if it has an open transaction, an uncommitted batch, or a last timestamp in `recent_ms`.
+    /// producer stays if it has an open transaction, an uncommitted batch, or a last append in `recent_ms`.
     pub fn evict_producers(
         &mut self,
         kept: usize,
@@ -176,6 +186,28 @@ impl Log {
         now_ms: i64,
         high_watermark: EndOffset,
     ) -> Result<Option<Removal>, ChangeError> {
+        self.begin_removal_by(Expiry::Own, now_ms, high_watermark)
+    }
+
+    /// Like [`begin_removal`](Self::begin_removal), for a replica that does not lead. Its age alone removes no segment,
+    /// so that one wrong clock cannot empty a replica that is in sync. `retention.bytes` applies.
+    ///
+    /// # Errors
+    /// When a file cannot be read or written.
+    pub fn begin_follower_removal(
+        &mut self,
+        now_ms: i64,
+        high_watermark: EndOffset,
+    ) -> Result<Option<Removal>, ChangeError> {
+        self.begin_removal_by(Expiry::Leaders, now_ms, high_watermark)
+    }
+
+    fn begin_removal_by(
+        &mut self,
+        expiry: Expiry,
+        now_ms: i64,
+        high_watermark: EndOffset,
+    ) -> Result<Option<Removal>, ChangeError> {
         if let Some(failure) = &self.failure {
             return Err(ChangeError::Offline(failure.clone()));
         }
@@ -187,7 +219,9 @@ impl Log {
         if self.is_removing() {
             return Ok(None);
         }
-        let Some(base) = self.deletable_segment(now_ms, high_watermark)? else { return Ok(None) };
+        let Some(base) = self.deletable_segment(expiry, now_ms, high_watermark)? else {
+            return Ok(None);
+        };
         self.end_swap().map_err(ChangeError::Offline)?;
         if self.active.as_ref().is_some_and(|active| active.base == base) {
             // Roll first, so that a new segment preserves the log end offset, even across a crash.
@@ -270,6 +304,7 @@ impl Log {
     /// The first segment, if retention requires its removal.
     fn deletable_segment(
         &self,
+        expiry: Expiry,
         now_ms: i64,
         high_watermark: EndOffset,
     ) -> Result<Option<i64>, ChangeError> {
@@ -285,9 +320,12 @@ impl Log {
         let before_start = may_go && end.0 <= self.log_start.0;
         let too_much = config.cleanup_delete
             && config.retention_bytes.is_some_and(|limit| self.size_bytes() - size >= limit);
+        let may_expire = expiry == Expiry::Own || end.0 <= self.log_start.0;
         let go = before_start
             || too_much
-            || self.is_expired(base, now_ms)? && !self.may_have_lost_unexpired(base, now_ms)?;
+            || may_expire
+                && self.is_expired(base, now_ms)?
+                && !self.may_have_lost_unexpired(base, now_ms)?;
         Ok(go.then_some(base))
     }
 
@@ -304,16 +342,23 @@ impl Log {
         let Some(limit_ms) = self.config.retention_ms.filter(|_| self.config.cleanup_delete) else {
             return Ok(false);
         };
-        let largest = self.largest_timestamp(base)?;
-        let newest = if largest >= 0 { largest } else { self.modified_ms(base) };
+        let newest = self.retained_from_ms(base, now_ms)?;
         let is_old = |newest| {
             u64::try_from(now_ms.saturating_sub(newest)).is_ok_and(|age_ms| age_ms > limit_ms)
         };
-        // Earlier versions stored batches without a max timestamp, which the time index skips. If the file's
-        // modification time is past the retention limit, they have expired too. Otherwise scan the segment for them
+        // Earlier versions stored batches without a max timestamp, which the time index skips. If the
+        // segment's arrival is past the retention limit, they have expired too. Otherwise scan the segment for them
         // once before removing it.
-        let is_old_file = || is_old(self.modified_ms(base));
-        Ok(is_old(newest) && (is_old_file() || is_old(self.newest_unindexed(base)?)))
+        let arrived_ms = self.segment_arrived_ms(base);
+        Ok(is_old(newest) && (is_old(arrived_ms) || is_old(self.newest_unindexed(base)?)))
+    }
+
+    /// The time from which retention counts a segment's age.
+    pub(super) fn retained_from_ms(&self, base: i64, now_ms: i64) -> Result<i64, ReadError> {
+        match self.largest_timestamp(base)? {
+            largest @ 0.. if self.config.retention_by_timestamp => Ok(largest),
+            _ => self.arrived_or_newest_ms(base, now_ms),
+        }
     }
 
     /// The largest timestamp among a segment's batches whose headers have no max timestamp, or -1.
@@ -351,12 +396,6 @@ impl Log {
             }
         }
         Ok(*found.get_or_init(|| newest))
-    }
-
-    fn modified_ms(&self, base: i64) -> i64 {
-        let sealed = self.sealed.get(&base).map(|segment| segment.modified_ms);
-        let active = || self.active.as_ref().map(|active| active.modified_ms);
-        sealed.or_else(active).unwrap_or(i64::MAX)
     }
 
     /// Handles a failure to prepare a removal, when nothing was removed yet. If the disk is only full, the log stays

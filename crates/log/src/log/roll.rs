@@ -58,6 +58,9 @@ impl Log {
             is_written_by_this_process: true,
             ..ActiveSegment::new(base, now_ms, &self.tail_budget)
         };
+        if self.active.is_some() {
+            self.mark_closed_segment();
+        }
         self.seal_active();
         self.active = Some(new);
         self.sync.dirs.insert(self.dir.clone());
@@ -180,6 +183,8 @@ impl Log {
         // syncing it.
         self.epochs_dirty |= self.recovered.is_some();
         self.write_epochs()?;
+        self.mark_arrivals(self.log_end.0);
+        self.write_arrivals();
         let plan = self.begin_last_sync();
         self.sync.closing = true;
         Ok(plan)

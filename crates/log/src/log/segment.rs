@@ -19,14 +19,12 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct Segment {
     /// The size of the segment's log file, in bytes.
     pub size: u64,
-    /// The file's modification time, used as a fallback if the records have no timestamps.
+    /// The file's modification time.
     pub modified_ms: i64,
     /// Its largest timestamp, cached on first use; -1 if no record has one.
     pub largest_timestamp: Mutex<Option<i64>>,
     /// See [`ActiveSegment::unindexed_found`].
     pub unindexed_found: OnceLock<i64>,
-    /// The max timestamp of the segment's first batch, cached on first use; -1 if there is no timestamp.
-    pub first_timestamp: OnceLock<i64>,
     /// The segment's aborted transactions, loaded on demand.
     pub aborted: AbortedTxnCache,
     pub verified: VerifiedRanges,
@@ -51,7 +49,7 @@ pub(crate) struct ActiveSegment {
     pub aborted_checksum: Checksum,
     /// Log bytes since the last index entry.
     pub bytes_since_index: usize,
-    /// The largest timestamp of the first batch, from which the segment's age is measured.
+    /// The largest timestamp of the first batch, from which the segment's span of event time is measured.
     pub first_timestamp: Option<i64>,
     /// The largest max timestamp in any header, and the last offset of the first batch that has it.
     pub largest: Option<(i64, i64)>,
@@ -62,6 +60,7 @@ pub(crate) struct ActiveSegment {
     pub unindexed_found: OnceLock<i64>,
     /// Whether this process wrote the whole segment.
     pub is_written_by_this_process: bool,
+    /// When the first record arrived. For an empty segment, when it was begun or opened.
     pub created_ms: i64,
     /// The time of the last append.
     pub modified_ms: i64,
@@ -83,6 +82,8 @@ pub(crate) struct RollParams {
     pub bytes: usize,
     pub last: i64,
     pub largest_timestamp: i64,
+    /// When the batches arrived in the cluster.
+    pub arrived_ms: i64,
 }
 
 impl ActiveSegment {
@@ -116,10 +117,10 @@ impl ActiveSegment {
     }
 
     /// Whether the log must roll a new segment before appending the batches that `incoming` describes.
-    pub fn must_roll(&self, incoming: &RollParams, config: &LogConfig, now_ms: i64) -> bool {
+    pub fn must_roll(&self, incoming: &RollParams, config: &LogConfig) -> bool {
         let limit = u64::from(config.segment_bytes).saturating_sub(incoming.bytes as u64);
         self.size > limit
-            || self.size > 0 && self.is_old(incoming.largest_timestamp, config, now_ms)
+            || self.size > 0 && self.is_old(incoming, config)
             || self.are_indexes_full(config)
             || self.relative(incoming.last).is_none()
     }
@@ -132,11 +133,13 @@ impl ActiveSegment {
             || self.times.len() + 1 >= entries_max(time_index::ENTRY_BYTES)
     }
 
-    fn is_old(&self, largest_timestamp: i64, config: &LogConfig, now_ms: i64) -> bool {
-        let waited_ms = match self.first_timestamp.filter(|first| *first >= 0) {
-            Some(first) => largest_timestamp.saturating_sub(first),
-            None => now_ms.saturating_sub(self.created_ms),
-        };
+    fn is_old(&self, incoming: &RollParams, config: &LogConfig) -> bool {
+        let mut waited_ms = incoming.arrived_ms.saturating_sub(self.created_ms);
+        if config.retention_by_timestamp
+            && let Some(first @ 0..) = self.first_timestamp
+        {
+            waited_ms = waited_ms.max(incoming.largest_timestamp.saturating_sub(first));
+        }
         waited_ms > config.segment_ms_max().saturating_sub(self.jitter_ms(config))
     }
 

@@ -25,7 +25,7 @@ pub struct ClosedSegment {
     pub end: EndOffset,
     /// The segment's size.
     pub bytes: u64,
-    /// When the segment was last modified, by the wall clock.
+    /// When the segment's last record arrived.
     pub modified_ms: i64,
 }
 
@@ -79,46 +79,34 @@ impl Log {
             base: Offset(*base),
             end: self.segment_end(*base),
             bytes: segment.size,
-            modified_ms: segment.modified_ms,
+            modified_ms: self.segment_arrived_ms(*base),
         });
         all.filter(|segment| segment.end.covers(self.log_start))
     }
 
-    /// A segment's largest record timestamp, or its modification time if its records have none. The first call for a
-    /// segment may read from disk.
+    /// The time from which retention counts a segment's age. The first call for a segment may read from disk.
     ///
     /// # Errors
     /// The files cannot be read.
     pub fn newest_ms(&self, segment: &ClosedSegment) -> Result<i64, ReadError> {
-        let largest = self.largest_timestamp(segment.base.0)?;
-        Ok(if largest >= 0 { largest } else { segment.modified_ms })
+        let latest_ms = self.arrivals.of(self.log_end.0).unwrap_or(segment.modified_ms);
+        self.retained_from_ms(segment.base.0, latest_ms)
     }
 
-    /// When the active segment was begun or opened, by the wall clock.
+    /// When the active segment's first record arrived, or when the empty segment was begun or opened.
     pub fn active_since_ms(&self) -> Option<i64> {
         self.active.as_ref().map(|active| active.created_ms)
     }
 
-    /// When the first record was written to the segment that has `offset`, by the wall clock. `None` if the log ends
-    /// before `offset`. It reads no file.
-    ///
-    /// It is that record's timestamp. A producer can choose any, so the times of the segments limit it.
+    /// When the first record of the segment that has `offset` arrived. `None` if the log ends before `offset`. It reads
+    /// no file.
     pub fn first_write_ms(&self, offset: Offset) -> Option<i64> {
         let offset = offset.max(self.log_start);
-        let active = self.active.as_ref().filter(|_| self.log_end.covers(offset))?;
-        let closed = self.sealed.range(..=offset.0).next_back().filter(|_| offset.0 < active.base);
-        let base = closed.map_or(active.base, |(base, _)| *base);
-        let previous_ms = self.sealed.range(..base).next_back().map(|(_, one)| one.modified_ms);
-        let (timestamp, earliest_ms, latest_ms) = match closed {
-            Some((_, one)) => (one.first_timestamp.get().copied(), previous_ms, one.modified_ms),
-            None => {
-                let created_ms = active.is_written_by_this_process.then_some(active.created_ms);
-                (active.first_timestamp, created_ms.or(previous_ms), active.modified_ms)
-            }
-        };
-        let timestamp = timestamp.filter(|ms| (0..=latest_ms).contains(ms));
-        let opened_ms = if closed.is_some() { latest_ms } else { active.created_ms };
-        Some(timestamp.max(earliest_ms).unwrap_or(opened_ms))
+        if !self.log_end.covers(offset) {
+            return None;
+        }
+        let (base, _) = self.segments().rfind(|(base, _)| *base <= offset.0)?;
+        self.arrivals.of(base)
     }
 
     /// Each leader epoch with its start offset, in order. The first epoch's start offset advances with the log start
@@ -195,6 +183,7 @@ impl Log {
         let started = self.truncate_fully_with_snapshot(start, Some(snapshot), now_ms);
         if started.is_ok() {
             self.producers = ProducerStateManager::from_snapshot(&lines);
+            self.date_reloaded_state(now_ms);
         } else if self.active.is_none() {
             // Remove the snapshot, so that it is not loaded if the log later restarts at another offset. If this fails,
             // opening the log removes it.

@@ -277,6 +277,8 @@ impl Log {
             self.disk.run(&DiskTask::Unlink(self.path(*at, FileKind::Snapshot)))?;
         }
         self.load_producers(self.log_end.0, self.log_end.0, &snapshots)?;
+        self.arrivals.truncate(self.log_end.0);
+        self.date_reloaded_state(now_ms);
         self.sync.dirs.insert(self.dir.clone());
         self.sync.durable_end = self.sync.durable_end.min(self.log_end);
         Ok(())
@@ -322,6 +324,7 @@ impl Log {
         }
         self.reset_to_empty(self.log_start);
         self.producers = Default::default();
+        self.arrivals.clear();
         let epochs = std::mem::take(&mut self.epochs);
         self.epochs_dirty |= !epochs.entries().is_empty();
         if had_files {
@@ -397,7 +400,6 @@ impl Log {
                 true => OnceLock::from(old.unindexed_timestamp),
                 false => old.unindexed_found,
             },
-            first_timestamp: OnceLock::from(old.first_timestamp.unwrap_or(-1)),
             aborted: Default::default(),
             verified: old.verified.closed(),
         };

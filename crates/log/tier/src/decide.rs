@@ -116,7 +116,11 @@ pub(crate) fn retained_start(
     // twice.
     let remote_end = manifest.end();
     let counted = |base: Offset, bytes: u64| if remote_end.covers(base) { 0 } else { bytes };
-    let remote = manifest.segments.iter().map(|one| (one.end, one.bytes, one.newest_ms));
+    let since_ms = |one: &Segment| match one.max_timestamp {
+        largest @ 0.. if local.retention_by_timestamp => largest,
+        _ => one.newest_ms,
+    };
+    let remote = manifest.segments.iter().map(|one| (one.end, one.bytes, since_ms(one)));
     let beyond = local.segments.iter().filter(|one| one.end > remote_end);
     let beyond = beyond.map(|one| (one.end, counted(one.base, one.bytes), one.newest_ms));
     let active_base = local.segments.last().map_or(local.start, |last| last.end.next());
@@ -137,18 +141,18 @@ pub(crate) fn local_start(manifest: &Manifest, local: &LocalState, now_ms: i64) 
         return manifest.start;
     }
     let segments = local.segments.iter().filter(|one| one.end.covers(manifest.start));
-    // If a segment's newest timestamp is in the future, use its modification time, as Kafka does. A future timestamp
+    // If a segment's newest timestamp is in the future, use only its arrival, as Kafka does. A future timestamp
     // would keep an uploaded segment on the local disk beyond its retention.
     let segments = segments.map(|one| {
         let since_ms = if one.newest_ms > now_ms { one.modified_ms } else { one.newest_ms };
-        (one.end, one.bytes, since_ms)
+        (one.end, one.bytes, since_ms.max(one.modified_ms))
     });
     let end =
         expired_end(segments, local.active_bytes, manifest.end(), local.local_retention, now_ms);
     end.map_or(manifest.start, EndOffset::next)
 }
 
-/// Applies Kafka's retention rules to closed segments, each given as `(end offset, size, largest timestamp)`. Returns
+/// Applies Kafka's retention rules to closed segments, each given as `(end offset, size, start of its age)`. Returns
 /// the end offset of the last expired segment, which is at most `limit`.
 fn expired_end(
     segments: impl Iterator<Item = (EndOffset, u64, i64)> + Clone,

@@ -17,9 +17,9 @@ pub struct LocalSegment {
     pub end: EndOffset,
     /// The segment's size.
     pub bytes: u64,
-    /// The segment's largest record timestamp, or its modification time if no record has a timestamp.
+    /// The time from which the topic's retention counts the segment's age.
     pub newest_ms: i64,
-    /// The segment's modification time.
+    /// When the segment's last record arrived.
     pub modified_ms: i64,
 }
 
@@ -51,6 +51,8 @@ pub struct LocalState {
     pub requested_start: Offset,
     /// The total retention limits, for the local and the remote tier together.
     pub retention: Retention,
+    /// Whether the total retention counts from the records' timestamps alone, and not from their arrival too.
+    pub retention_by_timestamp: bool,
     /// The retention limits for the local tier.
     pub local_retention: Retention,
     /// `remote.log.copy.disable`: whether uploads to the remote tier are turned off.

@@ -106,7 +106,7 @@ pub struct Segment {
     pub bytes: u64,
     /// The largest timestamp of its records, or -1.
     pub max_timestamp: i64,
-    /// The timestamp from which retention measures the segment's age.
+    /// The later of the segment's arrival and its largest timestamp. Releases up to 0.1.4 stored only the timestamp.
     pub newest_ms: i64,
     /// The digest of the segment's index, which lists its chunks and aborted transactions.
     pub index: BlobDigest,

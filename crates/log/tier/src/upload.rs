@@ -57,7 +57,7 @@ pub(crate) fn upload(
     };
     let index = put("chunks", Index::encode(&entries, &source.aborted))?;
     let snapshot = source.snapshot.map(|bytes| put("snapshot", bytes)).transpose()?;
-    let newest_ms = local.newest_ms.max(max_timestamp);
+    let newest_ms = local.newest_ms.max(local.modified_ms);
     Ok(Segment { base, end, term, bytes, max_timestamp, newest_ms, index, snapshot })
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct FetchedData {
     /// Whether the leader asks this follower to fsync its log. The leader then commits only fsynced records, even if
     /// this replica's durability setting is lower.
     pub wants_sync: bool,
+    /// When the batches arrived in the cluster.
+    pub arrived_ms: i64,
 }
 
 /// Why a follower did not apply its leader's response.
@@ -172,7 +174,7 @@ impl Partition {
     pub(crate) fn apply_fetched(
         self: &Arc<Self>,
         fetch: &FollowerFetch,
-        FetchedData { response, batches, removed, wants_sync }: FetchedData,
+        FetchedData { response, batches, removed, wants_sync, arrived_ms }: FetchedData,
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<PendingTruncation>, FollowError> {
@@ -225,7 +227,9 @@ impl Partition {
                     true => Ok(0),
                     false => {
                         let appended = self.admit_fetched(&batches, image).and_then(|()| {
-                            Ok(log.append_fetched(batches, epoch_max, now.wall_ms)?.bytes)
+                            Ok(log
+                                .append_backlog(batches, epoch_max, arrived_ms, now.wall_ms)?
+                                .bytes)
                         });
                         serving.full_disk.record(&appended, appended.is_ok(), now);
                         appended

@@ -39,7 +39,14 @@ pub(crate) struct ResponseCapacity {
 pub(crate) enum ReplicaUpdate {
     /// The data for the response. The partition has been removed from the fetch session, and is added back when the
     /// follower sends its next position.
-    Read { read: PartitionRead, removed: RemovedMarkers, wants_sync: bool, is_throttled: bool },
+    Read {
+        read: PartitionRead,
+        removed: RemovedMarkers,
+        wants_sync: bool,
+        is_throttled: bool,
+        /// When the records arrived, if the follower is catching up.
+        arrived_ms: Option<i64>,
+    },
     /// The records must be loaded from disk first. A background task does that, and then queues the partition in the
     /// session again.
     Cold,
@@ -214,8 +221,13 @@ impl Partition {
                 return Ok(ReplicaUpdate::ResponseFull);
             }
         }
+        let arrived_ms = match is_behind && read.records.bytes > 0 {
+            true => serving.log.arrived_ms(Offset(read.records.next.0.saturating_sub(1))),
+            false => None,
+        };
         Ok(ReplicaUpdate::Read {
             read,
+            arrived_ms,
             removed: serving.removed_markers,
             wants_sync: leader.wants_sync_of(&wanted.fetch.log),
             is_throttled: listed.is_some(),

@@ -229,6 +229,7 @@ impl Partition {
         }
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             let high_watermark = serving.high_watermark();
+            serving.log.store_arrivals(now.wall_ms);
             serving.log.tidy_up(now.wall_ms, high_watermark)?;
         }
         let (mut count, mut bytes) = (0, 0);
@@ -248,7 +249,12 @@ impl Partition {
                 count,
                 bytes,
             });
-            if self.state.lock().followed_leader(self.me).is_some() {
+            let mut state = self.state.lock();
+            // The followers delete by age only what the leader has deleted, and those of an idle partition do not ask.
+            state.waiters.followers.notify(Urgency::Later, out);
+            let is_follower = state.followed_leader(self.me).is_some();
+            drop(state);
+            if is_follower {
                 self.report_start(out);
             }
         }
@@ -264,9 +270,10 @@ impl Partition {
             let is_compacted = matches!(state.task, Some(LongTask::Compaction(_)));
             let Phase::Serving(serving) = &mut state.phase else { return Ok(None) };
             let high_watermark = serving.high_watermark();
-            match is_compacted {
-                true => None,
-                false => serving.log.begin_removal(now.wall_ms, high_watermark)?,
+            match serving.role {
+                _ if is_compacted => None,
+                Role::Leader(_) => serving.log.begin_removal(now.wall_ms, high_watermark)?,
+                _ => serving.log.begin_follower_removal(now.wall_ms, high_watermark)?,
             }
         };
         let Some(removal) = removal else { return Ok(None) };

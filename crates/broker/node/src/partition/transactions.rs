@@ -141,11 +141,12 @@ impl Partition {
         Ok(PendingAppend::from(&appended))
     }
 
-    /// Returns the producer with the oldest open transaction, if this broker leads. The outer `None` means that another
-    /// thread holds the partition's lock.
-    pub(crate) fn try_oldest_transaction(&self) -> Option<Option<ActiveProducer>> {
+    /// Returns the producer with the oldest open transaction and the time of its last write, if this broker leads.
+    /// The outer `None` means that another thread holds the partition's lock.
+    pub(crate) fn try_oldest_transaction(&self) -> Option<Option<(ActiveProducer, i64)>> {
         let Phase::Serving(serving) = &self.state.try_lock()?.phase else { return Some(None) };
-        Some(serving.role.leader().and_then(|_| serving.log.oldest_open_transaction()))
+        let oldest = serving.role.leader().and_then(|_| serving.log.oldest_open_transaction());
+        Some(oldest.and_then(|one| Some((one, serving.log.producer_written_ms(one.producer)?))))
     }
 
     /// Whether this offset range is known to have nothing to deliver, because it covers only transaction markers,

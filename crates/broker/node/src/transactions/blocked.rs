@@ -137,10 +137,8 @@ impl State {
                 self.oldest.extend(known.map(|known| (*id, known)));
                 continue;
             };
-            let Some((found, first)) = found.and_then(|it| Some((it, it.transaction_start?)))
-            else {
-                continue;
-            };
+            let Some((found, written_ms)) = found else { continue };
+            let Some(first) = found.transaction_start else { continue };
             let mut oldest =
                 known.filter(|known| known.first == first).unwrap_or_else(|| OldestTransaction {
                     replica: partition.replica(),
@@ -150,7 +148,7 @@ impl State {
                     is_late: false,
                     stage: Stage::Watched,
                 });
-            let silent_ms = now.wall_ms.saturating_sub(found.last_timestamp);
+            let silent_ms = now.wall_ms.saturating_sub(written_ms);
             oldest.is_late = silent_ms > i64::from(timeout_ms) + LATE_PADDING_MS;
             let open_ms = now.monotonic_ms.saturating_sub(oldest.seen_ms);
             match oldest.stage {

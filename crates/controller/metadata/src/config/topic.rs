@@ -144,6 +144,9 @@ typed_config! {
         retention_bytes: i64 = "retention.bytes";
         /// The retention time, or -1 for no time limit.
         retention_ms: i64 = "retention.ms";
+        /// Whether retention counts from the records' timestamps alone, and not from their arrival too. Only the topic's
+        /// own limit in `retention.ms` asks for that.
+        retention_by_timestamp: bool = "retention.ms", is_own_limit;
         /// The maximum segment size: `internal.segment.bytes` if that is set, otherwise `segment.bytes`.
         segment_bytes: i32 = "segment.bytes", segment_bytes;
         segment_index_bytes: i32 = "segment.index.bytes";
@@ -270,6 +273,10 @@ fn cleanup_policy(from: Finder<'_>, name: &str) -> CleanupPolicy {
     let policies: Vec<String> = from.get(name);
     let has = |wanted| policies.iter().any(|policy| policy.eq_ignore_ascii_case(wanted));
     CleanupPolicy { compact: has("compact"), delete: has("delete") }
+}
+
+fn is_own_limit(from: Finder<'_>, name: &str) -> bool {
+    from.overrides.contains_key(name) && from.get::<i64>(name) >= 0
 }
 
 fn not_mirrored(_: Finder<'_>, _: &str) -> Mirroring {

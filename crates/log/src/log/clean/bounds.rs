@@ -65,7 +65,7 @@ impl Log {
         let mut cleanable = Cleanable {
             first_dirty: Offset(first_dirty),
             first_uncleanable: EndOffset(first_uncleanable),
-            compaction_delay_ms: self.compaction_delay_ms(first_dirty, now_ms)?,
+            compaction_delay_ms: self.compaction_delay_ms(first_dirty, now_ms),
             ..Cleanable::default()
         };
         for (base, size) in self.segments() {
@@ -112,33 +112,19 @@ impl Log {
 
     fn is_within_min_compaction_lag(&self, base: i64, now_ms: i64) -> Result<bool, ReadError> {
         let lag_ms = self.config.min_compaction_lag_ms;
-        Ok(lag_ms > 0 && self.largest_timestamp(base)? > now_ms.saturating_sub_unsigned(lag_ms))
+        let due_ms = now_ms.saturating_sub_unsigned(lag_ms);
+        Ok(lag_ms > 0 && self.arrived_or_newest_ms(base, now_ms)? > due_ms)
     }
 
-    fn compaction_delay_ms(&self, first_dirty: i64, now_ms: i64) -> Result<u64, ReadError> {
+    fn compaction_delay_ms(&self, first_dirty: i64, now_ms: i64) -> u64 {
         let lag_ms = self.config.max_compaction_lag_ms;
         if lag_ms >= i64::MAX as u64 {
-            return Ok(0);
+            return 0;
         }
-        let mut oldest = i64::MAX;
-        for (base, segment) in &self.sealed {
-            if self.segment_end(*base).0 <= first_dirty {
-                continue;
-            }
-            let first = match segment.first_timestamp.get() {
-                Some(first) => *first,
-                None => {
-                    let head = self.first_head(*base, segment.size)?;
-                    let first = head.map_or(-1, |head| head.largest_timestamp());
-                    *segment.first_timestamp.get_or_init(|| first)
-                }
-            };
-            if first > 0 {
-                oldest = oldest.min(first);
-            }
-        }
-        let due_ms = oldest.saturating_add_unsigned(lag_ms);
-        Ok(u64::try_from(now_ms.saturating_sub(due_ms)).unwrap_or(0))
+        let dirty = self.sealed.keys().find(|base| self.segment_end(**base).0 > first_dirty);
+        let Some(oldest_ms) = dirty.and_then(|base| self.arrivals.of(*base)) else { return 0 };
+        let due_ms = oldest_ms.saturating_add_unsigned(lag_ms);
+        u64::try_from(now_ms.saturating_sub(due_ms)).unwrap_or(0)
     }
 
     /// Begins a compaction of the cleanable range. Returns `None` if there is nothing to do, another compaction has not

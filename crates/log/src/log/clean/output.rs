@@ -60,7 +60,6 @@ pub(super) struct CleanedSegment {
     pub files: TempFiles,
     pub size: u64,
     pub largest_timestamp: i64,
-    pub first_timestamp: i64,
 }
 
 /// A segment's `.cleaned` files. They are removed on drop unless they were renamed.
@@ -205,7 +204,6 @@ impl SegmentWriter {
         Ok(CleanedSegment {
             size: self.segment.size,
             largest_timestamp: self.segment.largest_timestamp(),
-            first_timestamp: self.segment.first_timestamp.unwrap_or(-1),
             files: self.files,
         })
     }

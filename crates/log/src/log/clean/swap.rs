@@ -318,7 +318,6 @@ impl Log {
                 modified_ms: cleaned.modified_ms,
                 largest_timestamp: Mutex::new(Some(part.largest_timestamp)),
                 unindexed_found: OnceLock::new(),
-                first_timestamp: OnceLock::from(part.first_timestamp),
                 aborted: Default::default(),
                 // No verification is needed, because this process has just checked and written the whole segment.
                 verified: VerifiedRanges::default(),

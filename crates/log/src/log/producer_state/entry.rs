@@ -91,6 +91,9 @@ pub(crate) struct ProducerEntry {
     pub coordinator_epoch: i32,
     /// The timestamp of the last batch or marker, or -1.
     pub last_timestamp: i64,
+    /// The broker's time of the last batch or marker. Snapshots do not store it, so it is `None` while the state is being
+    /// loaded.
+    pub written_ms: Option<i64>,
     /// The first offset of the producer's open transaction, if it has one.
     pub transaction_first: Option<i64>,
     /// Whether the oldest of `batches` came from a producer snapshot. A snapshot keeps one batch per producer, so up to
@@ -108,6 +111,7 @@ impl Default for ProducerEntry {
             batches: RecentBatches::default(),
             coordinator_epoch: -1,
             last_timestamp: -1,
+            written_ms: None,
             transaction_first: None,
             history_unknown: false,
             last_marker_offset: -1,

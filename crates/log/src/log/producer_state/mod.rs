@@ -9,6 +9,7 @@ mod snapshot;
 pub(crate) use entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 pub(crate) use snapshot::{Line, first_sequence, parse as parse_snapshot};
 
+use super::arrivals::Arrivals;
 use super::clean::LastBatches;
 use super::head::ParsedHeader;
 use super::marker::Marker;
@@ -207,8 +208,9 @@ impl ProducerStateManager {
     }
 
     /// Applies the staged changes after the batches are written. Returns the aborted transactions for the index.
-    pub fn commit(&mut self, staged: StagedUpdates) -> Vec<AbortedTransaction> {
-        for (producer, entry) in staged.changed {
+    pub fn commit(&mut self, staged: StagedUpdates, written_ms: i64) -> Vec<AbortedTransaction> {
+        for (producer, mut entry) in staged.changed {
+            entry.written_ms = Some(written_ms);
             if let Some(first) = entry.transaction_first {
                 self.ongoing.insert(first, producer);
             }
@@ -275,14 +277,24 @@ impl ProducerStateManager {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark.0);
     }
 
-    /// Expires producers that have been idle too long and have no open transaction. If a producer's last batch has no
-    /// timestamp, its idle time starts now.
+    /// Sets the time of each loaded producer's last write from the arrival of its last batch.
+    pub(super) fn date(&mut self, arrivals: &Arrivals, now_ms: i64) {
+        let latest_ms = arrivals.of(i64::MAX).unwrap_or(now_ms);
+        for entry in self.by_id.values_mut() {
+            let last = entry.batches.newest().map_or(-1, |batch| batch.last.0);
+            let mut written_ms = arrivals.of(last).unwrap_or(now_ms);
+            // A snapshot lacks the offset of a transaction's marker, but has its timestamp, which a broker has set.
+            if entry.coordinator_epoch >= 0 && entry.transaction_first.is_none() {
+                written_ms = written_ms.max(entry.last_timestamp.min(latest_ms));
+            }
+            entry.written_ms = Some(written_ms);
+        }
+    }
+
+    /// Expires producers that have been idle too long and have no open transaction.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: u64) {
         self.by_id.retain(|_, entry| {
-            if entry.last_timestamp < 0 {
-                entry.last_timestamp = now_ms;
-            }
-            let silent_ms = now_ms.saturating_sub(entry.last_timestamp);
+            let silent_ms = now_ms.saturating_sub(entry.written_ms.unwrap_or(i64::MAX));
             entry.transaction_first.is_some()
                 || u64::try_from(silent_ms).map_or(true, |silent_ms| silent_ms < expiration_ms)
         });
@@ -299,11 +311,10 @@ impl ProducerStateManager {
         high_watermark: EndOffset,
         recent_ms: &Range<i64>,
     ) -> usize {
-        // Choose by offset first. The clients set the timestamps, so an active producer's may be old.
         let closed = self.by_id.iter().filter(|(_, entry)| entry.transaction_first.is_none());
         let mut oldest: Vec<_> = closed
             .map(|(id, entry)| {
-                (entry.batches.newest().map_or(-1, |batch| batch.last.0), *id, entry.last_timestamp)
+                (entry.batches.newest().map_or(-1, |batch| batch.last.0), *id, entry.written_ms)
             })
             .collect();
         let excess = self.by_id.len().saturating_sub(kept);
@@ -311,8 +322,8 @@ impl ProducerStateManager {
             oldest.select_nth_unstable(excess);
             oldest.truncate(excess);
         }
-        oldest.retain(|(last, _, timestamp)| {
-            *last < high_watermark.0 && !recent_ms.contains(timestamp)
+        oldest.retain(|(last, _, written_ms)| {
+            *last < high_watermark.0 && written_ms.is_some_and(|ms| !recent_ms.contains(&ms))
         });
         for (_, id, _) in &oldest {
             self.by_id.remove(id);

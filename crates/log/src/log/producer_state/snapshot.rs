@@ -81,6 +81,7 @@ impl Line {
             batches,
             coordinator_epoch: self.coordinator_epoch,
             last_timestamp: self.timestamp,
+            written_ms: None,
             transaction_first: (self.transaction_first >= 0).then_some(self.transaction_first),
             last_marker_offset: -1,
         }

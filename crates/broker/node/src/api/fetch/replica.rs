@@ -228,7 +228,7 @@ impl Fetch {
                 .ok_or(PartitionError::NotLeader)
                 .and_then(|partition| partition.read_for_replica(&self.session, capacity, call.out))
             {
-                Ok(ReplicaUpdate::Read { read, removed, wants_sync, is_throttled }) => {
+                Ok(ReplicaUpdate::Read { read, removed, wants_sync, is_throttled, arrived_ms }) => {
                     if capacity.move_bytes.is_some() {
                         moves.take((id, follower), read.records.bytes);
                     }
@@ -243,6 +243,9 @@ impl Fetch {
                     replica_fetch::set_removed_markers(&mut data, removed);
                     if wants_sync {
                         replica_fetch::set_wants_sync(&mut data);
+                    }
+                    if let Some(arrived_ms) = arrived_ms {
+                        replica_fetch::set_arrival(&mut data, arrived_ms, call.now);
                     }
                     self.add_to_response(id, data);
                 }

@@ -58,9 +58,10 @@ pub(in crate::partition) fn lacks_keys_before_cut(
 /// because it takes the time of the log's last change for that of its last copy.
 fn may_miss_tombstones(log: &Log, offset: Offset, config: &TopicConfig, now: Now) -> bool {
     let is_recent = |at_ms: i64| now.wall_ms.saturating_sub(at_ms) <= config.delete_retention_ms;
+    let arrived_ms = log.arrived_ms(Offset(offset.0.saturating_sub(1)));
     config.cleanup_policy.compact
         && offset > log.log_start()
-        && !log.timestamp_before(offset).is_some_and(is_recent)
+        && !log.timestamp_before(offset).min(arrived_ms).is_some_and(is_recent)
 }
 
 /// Whether a batch of the source has the epoch that a removed tail had at the same offset. Such a batch must not be

@@ -42,7 +42,7 @@ pub struct TierStatus {
     /// The size of the closed segments that await upload. If no manifest is loaded, all closed segments count. It is 0
     /// while copying is disabled.
     pub pending_bytes: u64,
-    /// The modification time of the oldest segment that awaits upload, by the wall clock.
+    /// When the last record of the oldest segment that awaits upload arrived.
     pub pending_since_ms: Option<i64>,
     /// When the oldest record that is not uploaded was written, by the wall clock. It may be in the active segment.
     pub unsaved_since_ms: Option<i64>,
@@ -113,6 +113,7 @@ impl Partition {
             epochs,
             requested_start: tier.requested_start,
             retention,
+            retention_by_timestamp: state.config.retention_by_timestamp,
             local_retention,
             is_copy_disabled: state.config.remote_log_copy_disable,
             has_uploads: tier.has_uploads,

@@ -75,8 +75,9 @@ impl PartitionResponse {
     fn apply(self, now: Now, out: &mut Outbox) -> Result<Option<PendingTruncation>, FetchError> {
         let removed = replica_fetch::removed_markers(&self.data);
         let wants_sync = replica_fetch::wants_sync(&self.data);
+        let arrived_ms = replica_fetch::arrived_ms(&self.data, now);
         let (response, batches) = read(self.data)?;
-        let fetched = FetchedData { response, batches, removed, wants_sync };
+        let fetched = FetchedData { response, batches, removed, wants_sync, arrived_ms };
         Ok(self.partition.apply_fetched(&self.fetch, fetched, now, out)?)
     }
 }
