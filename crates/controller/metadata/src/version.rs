@@ -54,6 +54,9 @@ pub const BALANCER_MARK: i16 = 8;
 /// The level from which a record marks the topics that took the default replication factor. No topic raises the level.
 pub(crate) const GROWTH: i16 = 8;
 
+/// The level whose coordinators keep the producers of a deleted transactional id fenced.
+pub const TRANSACTIONAL_ID_DELETION: i16 = 8;
+
 /// The feature levels that this release supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER_MARK };
 

@@ -71,10 +71,7 @@ fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> HandlerResult<Api
         error_code: ErrorCode::None.code(),
         api_keys: TABLE
             .iter()
-            .filter(|api| {
-                is_own_client
-                    || !matches!(api.key, ApiKey::Mirror | ApiKey::Tier | ApiKey::SetAside)
-            })
+            .filter(|api| is_own_client || api.key.code() < ApiKey::Mirror.code())
             .map(|api| ApiVersion {
                 api_key: api.key.code(),
                 min_version: api.advertised.0,

@@ -21,6 +21,7 @@ mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+mod delete_transactional_ids;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
@@ -226,6 +227,8 @@ pub(crate) static TABLE: &[Api] = &[
     api!(mirror::MirrorRequest => mirror::handle),
     api!(tier::TierRequest => tier::handle),
     api!(set_aside::SetAsideRequest => set_aside::handle),
+    api!(delete_transactional_ids::DeleteTransactionalIdsRequest =>
+        delete_transactional_ids::handle),
 ];
 
 /// The table index and row for a request, if its API and version are served.

@@ -29,7 +29,8 @@ fn only_implemented_api_versions_are_advertised() {
     let own = ApiVersionsRequest { client_software_name: "headwater-cli".into(), ..request };
     let more = broker.request(4, &own).api_keys.split_off(response.api_keys.len());
     let more: Vec<_> = more.iter().map(|it| (it.api_key, it.min_version, it.max_version)).collect();
-    assert_eq!(more, [ApiKey::Mirror, ApiKey::Tier, ApiKey::SetAside].map(|it| (it.code(), 0, 0)));
+    let own = [ApiKey::Mirror, ApiKey::Tier, ApiKey::SetAside, ApiKey::DeleteTransactionalIds];
+    assert_eq!(more, own.map(|it| (it.code(), 0, 0)));
     let transactions =
         response.finalized_features.iter().find(|f| &*f.name == "transaction.version");
     assert_eq!(transactions, None, "the metadata of an older cluster has no level");
