@@ -78,6 +78,43 @@ async fn a_restored_backup_takes_no_writes_until_it_resumes_behind_the_store() {
 }
 
 #[tokio::test]
+async fn a_backup_with_a_lower_retention_deletes_nothing_until_that_is_raised_or_accepted() {
+    for (config, low) in [("retention.bytes", "3000"), ("retention.ms", "86400000")] {
+        let (bucket, mut broker, side) = start(&[ALL_REMOTE[0], (config, low)]).await;
+        side.write(TOPIC, 0..10).await;
+        side.until_local_start(10).await;
+        broker.stop();
+        let backup = tempfile::tempdir().unwrap();
+        copy(broker.log_dir(), backup.path());
+        broker.restart();
+        side.set(config, "-1").await;
+        side.write(TOPIC, 10..100).await;
+        side.until_local_start(100).await;
+
+        let side = restore(&mut broker, backup.path());
+        let before = objects(&bucket, "topics/");
+        side.until_status("Its log ends at 10").await;
+        let forced = tier::ResumeOptions { force: true, ..Default::default() };
+        let losses = tier::plan_resume(&side.admin, forced).await.unwrap().losses;
+        let [loss] = losses.as_slice() else { panic!("{losses:?}") };
+        assert_eq!((&*loss.topic, &*loss.config, loss.keeping_value), (TOPIC, config, -1));
+        assert_eq!(loss.bytes_at_once > 0, config == "retention.bytes");
+        let refusal = tier::resume(&side.admin, forced).await.unwrap_err().to_string();
+        assert!(refusal.contains(&format!("{config}={low}")), "{refusal}");
+        assert!(objects(&bucket, "topics/") == before);
+
+        if config == "retention.ms" {
+            let accepting = tier::ResumeOptions { accepts_losses: true, ..forced };
+            assert_eq!(tier::resume(&side.admin, accepting).await.unwrap().losses, losses);
+        } else {
+            side.set(config, "-1").await;
+            assert_eq!(tier::resume(&side.admin, forced).await.unwrap().losses, []);
+        }
+        side.expect(&numbered(0..100)).await;
+    }
+}
+
+#[tokio::test]
 async fn a_backup_resumes_the_partitions_that_were_added_after_it() {
     let (_bucket, mut broker, side, backup) = with_backup().await;
     let topics = [(TOPIC.to_owned(), MorePartitions { total: 2, assignment: None })].into();

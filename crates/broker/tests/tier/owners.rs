@@ -29,10 +29,11 @@ async fn take_by_force(bucket: &Bucket) -> (TestBroker, Side) {
     (broker, side)
 }
 
-const TAKE_OVER: ResumeOptions = ResumeOptions { takes_over: true, force: false };
+const TAKE_OVER: ResumeOptions =
+    ResumeOptions { takes_over: true, force: false, accepts_losses: false };
 
 async fn resume_by_force(side: &Side, takes_over: bool) -> Resumed {
-    let options = ResumeOptions { takes_over, force: true };
+    let options = ResumeOptions { takes_over, force: true, accepts_losses: false };
     tier::resume(&side.admin, options).await.unwrap()
 }
 

@@ -17,9 +17,9 @@ use headwater_protocol::messages::tier::{
 };
 use headwater_protocol::wire::Str;
 use headwater_tier::{
-    Error, ErrorKind, Manifest, ORIGIN_CONFIG, RemoteLocation, Segment, Store, TOPIC_ID_CONFIG,
-    copy_cut, load, missing_segments, owner, stored_manifests, stored_topics, take_over_store,
-    take_over_topic, verify_segment,
+    Error, ErrorKind, Loss, Manifest, ORIGIN_CONFIG, RETENTION_CONFIG, Relation, RemoteLocation,
+    Segment, Store, TOPIC_ID_CONFIG, copy_cut, load, missing_segments, owner, stored_manifests,
+    stored_topics, take_over_store, take_over_topic, verify_segment,
 };
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,13 +45,7 @@ pub(super) fn handle(shared: &Arc<Shared>, tier: &Tier, request: &TierRequest) -
         (action::VERIFY, [name]) => verify(shared, tier, name, request),
         (action::RESTORE, [name]) => restore(shared, tier, name, request),
         (action::RESUME, _) => resume(shared, tier, request),
-        (action::DESCRIBE_OWNER, _) => {
-            tier.report_owner(request).map_err(take_over_failure).map(|report| {
-                let mut response = success(tier);
-                response.unknown_tagged_fields.insert(store_tag::OWNER, report.encode());
-                response
-            })
-        }
+        (action::DESCRIBE_OWNER, _) => describe_owner(tier, request),
         (action::COPY_CUT, [name, into]) => copy_cut_segment(shared, tier, name, into, request),
         (action::VERIFY | action::RESTORE, _) => Err(invalid("The request must name one topic.")),
         (action::LIST_BACKUPS | action::READ_BACKUP | action::MARK_RESTORED, _) => {
@@ -264,6 +258,19 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Ac
     let problem = (!problems.is_empty()).then(|| Str::from(problems.join("; ")));
     let partitions = vec![TierPartitionStatus { index, problem, ..TierPartitionStatus::default() }];
     response.topics.push(TierTopicStatus { partitions, ..topic_in_use(topic, entry.tier_id) });
+    Ok(response)
+}
+
+fn describe_owner(tier: &Tier, request: &TierRequest) -> ActionResult {
+    let report = tier.report_owner(request).map_err(take_over_failure)?;
+    let mut response = success(tier);
+    let fields = &mut response.unknown_tagged_fields;
+    fields.insert(store_tag::OWNER, report.encode());
+    if request.unknown_tagged_fields.get(store_tag::LOSSES).is_some()
+        && matches!(report.position.relation, Relation::OlderCopy | Relation::OtherStore)
+    {
+        fields.insert(store_tag::LOSSES, Loss::encode_all(&tier.losses().map_err(failure)?));
+    }
     Ok(response)
 }
 
@@ -480,7 +487,9 @@ fn restored_configs(
     }
     let mut kept: Vec<_> =
         stored.iter().filter(|(name, _)| !name.ends_with(".throttled.replicas")).collect();
-    kept.retain(|(name, _)| ![TOPIC_ID_CONFIG, ORIGIN_CONFIG].contains(&name.as_str()));
+    kept.retain(|(name, _)| {
+        ![TOPIC_ID_CONFIG, ORIGIN_CONFIG, RETENTION_CONFIG].contains(&name.as_str())
+    });
     // Add the `retention.*` configs first, because the rules validate other configs against them.
     kept.sort_by_key(|(name, _)| !name.starts_with("retention."));
     for (name, value) in kept {

@@ -6,7 +6,8 @@ use headwater_metadata::image::Image;
 use headwater_node::{Partition, TierLeadership};
 use headwater_protocol::extension::tier::RESTORE_ORIGIN;
 use headwater_tier::{
-    Error, ErrorKind, LocalLog, LocalState, Manifest, ORIGIN_CONFIG, TOPIC_ID_CONFIG, UploadSource,
+    Error, ErrorKind, LocalLog, LocalState, Manifest, ORIGIN_CONFIG, RETENTION_CONFIG,
+    TOPIC_ID_CONFIG, UploadSource,
 };
 use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::sync::Arc;
@@ -47,6 +48,7 @@ impl LocalLog for NodeLog<'_> {
             local.configs =
                 configs.map(|(name, text)| (name.to_string(), text.to_string())).collect();
             local.configs.insert(TOPIC_ID_CONFIG.to_owned(), topic.id.to_string());
+            local.configs.insert(RETENTION_CONFIG.to_owned(), local.retention.to_config());
             // The positions of sinks keep the first cluster's id through any number of restores.
             let origin =
                 image.mirror_topic_by_id(topic.id).filter(|it| it.mirror == RESTORE_ORIGIN);

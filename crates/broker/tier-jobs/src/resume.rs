@@ -1,15 +1,16 @@
 //! Lets a restored backup, or a log that has lost its end, continue behind the end of the store. A former
 //! owner takes the store back in the same way, but keeps its logs.
 
-use super::Tier;
+use super::{Tier, stopping};
 use crate::admin::partition_count;
 use headwater_metadata::command::{Command, CreatePartitions, MorePartitions};
 use headwater_metadata::extension::{MirrorTopic, TierChange, TierTopic};
 use headwater_metadata::image::{Image, TopicImage};
+use headwater_protocol::extension::tier::store_tag;
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_tier::{
-    Error, ErrorKind, FormerOwners, Manifest, Precedence, RemoteLocation, SavedOffset, keep_backup,
-    load, newer_store, partition_locations, recreate_manifest, resume_store,
+    Error, ErrorKind, FormerOwners, Loss, Manifest, Precedence, RemoteLocation, SavedOffset,
+    keep_backup, load, newer_store, partition_locations, recreate_manifest, resume_store,
 };
 use headwater_types::{LeaderEpoch, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,10 @@ impl Tier {
         request: &TierRequest,
     ) -> Result<Vec<String>, Error> {
         let (store, mut lost) = (&**self.store()?, Vec::new());
-        let permit = &mut || self.permit_take_over(request);
+        let permit = &mut || {
+            self.check_losses(request)?;
+            self.permit_take_over(request)
+        };
         resume_store(store, self, request.takes_over, permit, &mut |precedence| {
             let (mut ends, owners) = (Ends::new(), FormerOwners::read(store, self)?);
             for tier in image.tier_topics() {
@@ -51,6 +55,43 @@ impl Tier {
         })?;
         self.become_original();
         self.check_store_now().map(|()| lost)
+    }
+
+    /// The stored records that this cluster's retention would delete sooner than that of the store's last owner.
+    pub(super) fn losses(&self) -> Result<Vec<Loss>, Error> {
+        let (topics, now_ms) = self
+            .with_node(|shared| (shared.node.tier_retentions(), shared.runtime.now().wall_ms))
+            .ok_or_else(stopping)?;
+        let (store, mut losses) = (&**self.store()?, Vec::new());
+        for (name, tier_id, retention) in topics {
+            let mut manifests = Vec::new();
+            for location in partition_locations(store, &name, tier_id)? {
+                match load(store, &location) {
+                    Ok(manifest) => manifests.push(manifest),
+                    // No leader deletes anything without its manifest.
+                    Err(error)
+                        if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Damaged) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            losses.extend(retention.losses(&manifests, now_ms));
+        }
+        losses.sort_by(|one, other| one.topic.cmp(&other.topic));
+        Ok(losses)
+    }
+
+    /// Fails if the resume would lose records, unless the request accepts that.
+    fn check_losses(&self, request: &TierRequest) -> Result<(), Error> {
+        if request.unknown_tagged_fields.get(store_tag::LOSSES).is_some() {
+            return Ok(());
+        }
+        let losses = self.losses()?;
+        let Some(first) = losses.first() else { return Ok(()) };
+        let text = format!(
+            "This cluster's retention would delete stored records early, so nothing was changed: {first}. \
+             `headwater tier resume` lists all losses. Raise the retention, or give --accept-losses."
+        );
+        Err(Error::new(ErrorKind::Misconfigured, text))
     }
 
     /// Returns the topic's readable manifests. With a `precedence`, it makes them this cluster's.

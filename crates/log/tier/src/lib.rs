@@ -37,6 +37,7 @@ mod guard;
 mod heartbeat;
 mod index;
 mod local;
+mod losses;
 mod manifest;
 mod overlay;
 mod owner;
@@ -70,6 +71,7 @@ pub use heartbeat::{
 };
 pub use index::Index;
 pub use local::{AbortedTxn, Events, LocalLog, LocalSegment, LocalState, Retention, UploadSource};
+pub use losses::{Loss, RETENTION_CONFIG, TopicRetention};
 pub use manifest::{BlobDigest, EpochStart, Manifest, RemoteLocation, Segment, TOPIC_ID_CONFIG};
 pub use overlay::{DELETED_BY_ORIGINAL, Overlay};
 pub use owner::{Generation, Identity, Metadata, check_current, owner, renew};

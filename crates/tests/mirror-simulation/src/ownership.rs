@@ -124,7 +124,7 @@ pub fn check_change_by_copy(site: usize, verb: &str, key: &str) -> Checked {
 
 /// Runs the command `tier resume`.
 pub async fn resume(site: Site, takes_over: bool, force: bool) -> Attempt {
-    tier::resume(&site.admin(), ResumeOptions { takes_over, force }).await?;
+    tier::resume(&site.admin(), ResumeOptions { takes_over, force, accepts_losses: false }).await?;
     Ok(())
 }
 

@@ -36,7 +36,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: TierRequest) -> HandlerResult
     let parked = Box::new(PendingTierRequest { action: request.action });
     let topics = request.topics.iter().map(|name| Str::from(name.to_string())).collect();
     let mut unknown_tagged_fields = TaggedFields::default();
-    for tag in [backup_tag::DEFERRED_CONFIG, store_tag::FORCE] {
+    for tag in [backup_tag::DEFERRED_CONFIG, store_tag::FORCE, store_tag::LOSSES] {
         if let Some(value) = request.unknown_tagged_fields.get(tag) {
             unknown_tagged_fields.insert(tag, value.to_vec().into());
         }

@@ -1,12 +1,13 @@
 //! The interface between the node and the shell's tiered storage. The per-partition logic is in `partition/tier/tiering.rs`.
 
 use crate::node::{Node, View};
+use crate::settings::{retentions, topic_config};
 use bytes::Bytes;
 use headwater_metadata::extension::TierPartition;
 use headwater_metadata::image::Image;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::{AbortedTxn, Error, Manifest, RemoteLocation};
-use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};
+use headwater_tier::{AbortedTxn, Error, Manifest, RemoteLocation, TopicRetention};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -162,6 +163,21 @@ impl Node {
     /// Sets the tiered storage implementation. Call it before the listeners open. Later calls are ignored.
     pub fn set_remote_tier(&self, tier: Arc<dyn RemoteTier>) {
         self.storage.tier.remote.get_or_init(|| tier);
+    }
+
+    /// The name, the tier id and the total retention of each tiered topic.
+    pub fn tier_retentions(&self) -> Vec<(Arc<str>, Uuid, TopicRetention)> {
+        let view = self.view();
+        let each = view.image.tier_topics().filter_map(|tier| {
+            let topic = view.image.topic(tier.topic_id)?;
+            let retention = TopicRetention {
+                limits: retentions(&topic_config(self.server(), &view.image, self.me(), topic)).0,
+                has_own_ms: topic.configs.contains_key("retention.ms"),
+                has_own_bytes: topic.configs.contains_key("retention.bytes"),
+            };
+            Some((Arc::clone(&topic.name), tier.tier_id, retention))
+        });
+        each.collect()
     }
 
     /// Returns the tiered storage implementation, if one was set.

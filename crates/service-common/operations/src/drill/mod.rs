@@ -132,8 +132,13 @@ async fn restore_from_store(
     let list = TierRequest { action: action::LIST, ..TierRequest::default() };
     // A drill from a backup sees its own id in the store, as the restored backup would.
     if *admin.tier(broker, list).await?.store_cluster_id == *report.cluster_id {
-        let forced = tier::ResumeOptions { takes_over: true, force: true };
-        report.warnings.extend(tier::resume(admin, forced).await?.warnings);
+        // A drill deletes only in its scratch store.
+        let forced = tier::ResumeOptions { takes_over: true, force: true, accepts_losses: true };
+        let resumed = tier::resume(admin, forced).await?;
+        report.warnings.extend(resumed.warnings);
+        report.warnings.extend(resumed.losses.iter().map(|loss| {
+            format!("{loss}, which deletes stored records early; raise it before a real resume")
+        }));
     }
     let mut plan = tier::plan_restore(admin, &[]).await?;
     plan.force();

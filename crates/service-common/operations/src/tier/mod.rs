@@ -25,6 +25,7 @@ mod verify;
 
 pub use backup::{BackupPlan, RegistryPlan};
 pub use cut::restore_cut;
+pub use headwater_tier::Loss;
 pub use owner::StoreOwner;
 pub use restore::{RestorePlan, StoredTopic, plan_restore};
 pub use resume::{ResumeOptions, Resumed, plan_resume, resume};

@@ -7,7 +7,7 @@ use headwater_client::AdminClient;
 use headwater_protocol::extension::tier::{action, store_tag};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::TaggedFields;
-use headwater_tier::{Liveness, OwnerReport, Relation, name_owner};
+use headwater_tier::{Liveness, Loss, OwnerReport, Relation, name_owner};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::fmt;
@@ -60,6 +60,23 @@ pub(super) async fn describe(admin: &AdminClient, broker: BrokerId) -> Result<Ow
     ask(admin, broker, request(action::DESCRIBE_OWNER, &[])).await
 }
 
+/// Like [`describe`], with the losses of a resume. A broker of release 0.1.4 finds none.
+pub(super) async fn describe_with_losses(
+    admin: &AdminClient,
+    broker: BrokerId,
+) -> Result<(OwnerReport, Vec<Loss>), Error> {
+    let request = with_losses(request(action::DESCRIBE_OWNER, &[]));
+    let fields = admin.tier(broker, request).await.map_err(explained)?.unknown_tagged_fields;
+    let losses = fields.get(store_tag::LOSSES).and_then(|bytes| Loss::decode_all(bytes));
+    Ok((report_in(&fields, broker)?, losses.unwrap_or_default()))
+}
+
+/// Lets a description list the losses, or a resume accept them.
+pub(super) fn with_losses(mut request: TierRequest) -> TierRequest {
+    request.unknown_tagged_fields.insert(store_tag::LOSSES, Vec::new().into());
+    request
+}
+
 /// Returns once the owner was silent for long enough, or is this cluster.
 pub(super) async fn wait_until_gone(admin: &AdminClient, broker: BrokerId) -> Result<(), Error> {
     let watch = TierRequest { takes_over: true, ..request(action::DESCRIBE_OWNER, &[]) };
@@ -97,7 +114,10 @@ async fn ask(
     broker: BrokerId,
     request: TierRequest,
 ) -> Result<OwnerReport, Error> {
-    let fields = admin.tier(broker, request).await.map_err(explained)?.unknown_tagged_fields;
+    report_in(&admin.tier(broker, request).await.map_err(explained)?.unknown_tagged_fields, broker)
+}
+
+fn report_in(fields: &TaggedFields, broker: BrokerId) -> Result<OwnerReport, Error> {
     let report = fields.get(store_tag::OWNER).and_then(|bytes| OwnerReport::decode(bytes));
     report.ok_or_else(|| {
         Error::StoreUnusable(format!("broker {broker} has sent no readable report of its owner"))

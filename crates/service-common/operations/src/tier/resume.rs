@@ -9,7 +9,7 @@ use crate::layout::LOOK_EVERY;
 use headwater_client::AdminClient;
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::{OwnerReport, Relation};
+use headwater_tier::{Loss, OwnerReport, Relation};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -28,6 +28,8 @@ pub struct ResumeOptions {
     /// Takes the store from an owner that still runs, without a watch. That owner then takes no writes to its tiered
     /// topics.
     pub force: bool,
+    /// Resumes although this cluster's retention deletes stored records that the former owner would keep.
+    pub accepts_losses: bool,
 }
 
 /// The plan or the result of a resume.
@@ -44,6 +46,8 @@ pub struct Resumed {
     pub takes_back: bool,
     /// The reason why the brokers would refuse a plan.
     pub refusal: Option<String>,
+    /// The limits of retention that are lower here than in the store's last owner. The operator must raise or accept them.
+    pub losses: Vec<Loss>,
     /// The things that the operator must know, such as records that the store has lost.
     pub warnings: Vec<String>,
 }
@@ -55,12 +59,13 @@ pub struct Resumed {
 /// Those of [`status()`].
 pub async fn plan_resume(admin: &AdminClient, options: ResumeOptions) -> Result<Resumed, Error> {
     let status = status(admin, &[]).await?;
-    let described = owner::describe(admin, broker_of(&status)).await;
-    let mut plan = Resumed::plan(status, described.as_ref().ok(), options);
-    if let Err(error) = described {
-        plan.warnings = vec![format!("the store's owner is unknown: {error}")];
-    }
-    Ok(plan)
+    Ok(match owner::describe_with_losses(admin, broker_of(&status)).await {
+        Ok((report, losses)) => Resumed { losses, ..Resumed::plan(status, Some(&report), options) },
+        Err(error) => Resumed {
+            warnings: vec![format!("the store's owner is unknown: {error}")],
+            ..Resumed::plan(status, None, options)
+        },
+    })
 }
 
 impl Resumed {
@@ -80,6 +85,7 @@ impl Resumed {
             owner: report.and_then(StoreOwner::of),
             takes_back: options.takes_over && position.is_some_and(|it| it.is_former_owner),
             refusal: refusing.and_then(|it| it.problem.clone()),
+            losses: Vec::new(),
             warnings: Vec::new(),
             status,
         }
@@ -96,10 +102,10 @@ impl Resumed {
 /// first saves the records that it has at the store's offsets.
 ///
 /// # Errors
-/// The store's owner runs, the store cannot be used or belongs to an unrelated cluster, a partition
+/// The store's owner runs, the store cannot be used or belongs to an unrelated cluster, losses are not accepted, a partition
 /// does not continue, or the schemas cannot be restored.
 pub async fn resume(admin: &AdminClient, options: ResumeOptions) -> Result<Resumed, Error> {
-    let ResumeOptions { takes_over, force } = options;
+    let ResumeOptions { takes_over, force, accepts_losses } = options;
     // A leader that has just started has not compared its logs yet.
     let before = until(admin, |status| {
         let is_failing =
@@ -112,13 +118,15 @@ pub async fn resume(admin: &AdminClient, options: ResumeOptions) -> Result<Resum
     let mut topics: Vec<String> = resumed.iter().map(|&(topic, _)| topic.to_owned()).collect();
     topics.dedup();
     let broker = broker_of(&before);
-    let report = owner::describe(admin, broker).await?;
-    let mut result = Resumed::plan(before.clone(), Some(&report), options);
+    let (report, losses) = owner::describe_with_losses(admin, broker).await?;
+    let mut result = Resumed { losses, ..Resumed::plan(before.clone(), Some(&report), options) };
     // The broker explains a refusal itself.
-    if result.owner.is_some() && result.refusal.is_none() && !force {
+    let is_refused = result.refusal.is_some() || !result.losses.is_empty() && !accepts_losses;
+    if result.owner.is_some() && !is_refused && !force {
         owner::wait_until_gone(admin, broker).await?;
     }
     let request = with_force(TierRequest { takes_over, ..request(action::RESUME, &topics) }, force);
+    let request = if accepts_losses { owner::with_losses(request) } else { request };
     let response = admin.tier(broker, request).await.map_err(explained)?;
     let lost = owner::missing(&response.unknown_tagged_fields).into_iter();
     result.warnings.extend(lost.map(|name| {

@@ -3,12 +3,13 @@
 use super::{TakeOver, write_problems, write_status, write_warning};
 use crate::exit::Failures;
 use crate::options::Format;
-use crate::output::{NOT_EXECUTED, conclude, print, printable};
+use crate::output::{NOT_EXECUTED, Table, conclude, print, printable};
 use crate::progress::Progress;
 use crate::remedies::failures_of;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_operations::tier::{self, ResumeOptions, Resumed};
+use headwater_operations::shown_bytes;
+use headwater_operations::tier::{self, Loss, ResumeOptions, Resumed};
 use serde::Serialize;
 use std::io::{self, Write};
 
@@ -22,6 +23,10 @@ pub struct Resume {
     /// Take the store even if its owner runs, which stops the writes to that cluster's tiered topics
     #[arg(long)]
     force: bool,
+
+    /// Resume although this cluster's retention deletes stored records that the store's last owner would keep
+    #[arg(long)]
+    accept_losses: bool,
 
     /// Carry the plan out; without this nothing changes
     #[arg(long)]
@@ -52,8 +57,11 @@ struct Copied<'a> {
 
 impl Resume {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let mut options = ResumeOptions::default();
-        (options.takes_over, options.force) = (self.take_over, self.force);
+        let options = ResumeOptions {
+            takes_over: self.take_over,
+            force: self.force,
+            accepts_losses: self.accept_losses,
+        };
         let mut resumed = tier::plan_resume(admin, options).await?;
         if self.execute {
             if let Some(take_over) = self.take_over_of(&resumed) {
@@ -73,8 +81,15 @@ impl Resume {
     }
 
     fn take_over_of<'a>(&self, resumed: &'a Resumed) -> Option<TakeOver<'a>> {
-        let owner = resumed.owner.as_ref().filter(|_| resumed.refusal.is_none())?;
+        let owner = resumed.owner.as_ref()?;
+        if resumed.refusal.is_some() || self.is_held_by_losses(resumed) {
+            return None;
+        }
         Some(TakeOver { owner, force: self.force, execute: self.execute })
+    }
+
+    fn is_held_by_losses(&self, resumed: &Resumed) -> bool {
+        !resumed.losses.is_empty() && !self.accept_losses
     }
 
     fn write_plan(&self, plan: &Resumed, out: &mut dyn Write) -> io::Result<()> {
@@ -101,6 +116,21 @@ impl Resume {
             )?;
         }
         writeln!(out, "This cluster's retention settings then apply to the store.")?;
+        write_losses(&plan.losses, out)?;
+        if self.is_held_by_losses(plan) {
+            writeln!(
+                out,
+                "\nTo keep these records, run this first. Otherwise give --accept-losses."
+            )?;
+            for Loss { topic, config, keeping_value, .. } in &plan.losses {
+                let topic = printable(topic);
+                writeln!(
+                    out,
+                    "  headwater config alter --topic {topic} --set {config}={keeping_value}"
+                )?;
+            }
+            return writeln!(out, "\nnothing was changed, and --execute would be refused");
+        }
         self.take_over_of(plan).map_or(Ok(()), |take_over| take_over.write(out))?;
         writeln!(out, "\n{NOT_EXECUTED}")
     }
@@ -125,8 +155,21 @@ impl Resume {
             writeln!(out, "\nThis cluster is the store's current owner, and has its schemas.")?;
             writeln!(out, "After a start from a backup, run `headwater tier restore` next.")?;
         }
+        write_losses(&resumed.losses, out)?;
         self.take_over_of(resumed).map_or(Ok(()), |take_over| take_over.write(out))
     }
+}
+
+fn write_losses(losses: &[Loss], out: &mut dyn Write) -> io::Result<()> {
+    if losses.is_empty() {
+        return Ok(());
+    }
+    writeln!(out, "\nThese limits delete stored records that the store's last owner would keep:")?;
+    let mut table = Table::new(["TOPIC", "LIMIT", "DELETES-AT-ONCE"]);
+    for Loss { topic, config, value, bytes_at_once, .. } in losses {
+        table.row([topic.clone(), format!("{config}={value}"), shown_bytes(*bytes_at_once)]);
+    }
+    table.write(out)
 }
 
 impl RestoreCut {
