@@ -4,6 +4,8 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressState, ProgressStyle};
 use std::fmt::Write;
 use std::time::Duration;
 
+pub use headwater_operations::shown_bytes;
+
 /// Nothing is shown of work that is done sooner.
 const QUIET: Duration = Duration::from_millis(500);
 
@@ -85,21 +87,6 @@ impl Progress {
             bar.set_position(self.done);
         }
     }
-}
-
-/// A size for people.
-pub fn shown_bytes(bytes: u64) -> String {
-    let mut size = bytes as f64;
-    for unit in ["bytes", "KiB", "MiB", "GiB"] {
-        if size < 1024.0 {
-            return match unit {
-                "bytes" => format!("{bytes} bytes"),
-                unit => format!("{size:.1} {unit}"),
-            };
-        }
-        size /= 1024.0;
-    }
-    format!("{size:.1} TiB")
 }
 
 #[cfg(test)]

@@ -46,5 +46,5 @@ pub mod trim;
 
 pub use error::Error;
 pub use layout::PROBE_TIMEOUT;
-pub use report::{ItemError, Status};
+pub use report::{ItemError, Status, shown_bytes};
 pub use selection::Selection;

@@ -33,6 +33,21 @@ pub fn noted(errors: &mut Vec<Error>, error: AdminError) -> ItemError {
     shown
 }
 
+/// A size for people.
+pub fn shown_bytes(bytes: u64) -> String {
+    let mut size = bytes as f64;
+    for unit in ["bytes", "KiB", "MiB", "GiB"] {
+        if size < 1024.0 {
+            return match unit {
+                "bytes" => format!("{bytes} bytes"),
+                unit => format!("{size:.1} {unit}"),
+            };
+        }
+        size /= 1024.0;
+    }
+    format!("{size:.1} TiB")
+}
+
 /// The state of one item of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -40,6 +40,9 @@ macro_rules! checks {
 const MAKE_ROOM: &str = "add disk space, lower retention.ms or retention.bytes, or run `headwater topic delete` or \
     `headwater topic delete-records`. None of these needs a restart. The space of deleted data can take a minute to return";
 
+const MORE_MEMORY: &str = "raise the memory limit of the process, or add brokers. `headwater cluster memory` shows \
+    each budget and its largest holders";
+
 const RENEW: &str = "replace the listener's key store. The node loads it without a restart";
 
 checks! {
@@ -241,6 +244,22 @@ checks! {
             details: "The free space above the reserve is below 15 % of the replicas' size, or below 2 % of the \
                 disk.",
             remedy: "plan more disk space, another broker or a shorter retention",
+        }
+    }
+    "Memory" {
+        MEMORY_REFUSED: Critical {
+            kind: "memory_refused",
+            message: "memory budgets that have refused clients",
+            details: "The finding ends five minutes after the last refusal. With `--brokers-only` it is advice, and \
+                `--before-stop` ignores it. `--service` adds the budgets of a service in another process.",
+            remedy: MORE_MEMORY,
+        }
+        MEMORY_LOW: Warning {
+            kind: "memory_low",
+            message: "memory that is almost used up",
+            details: "A budget holds 80 % of its ceiling, or the budgets together hold 80 % of the pool. Caches do \
+                not count as budgets here. With `--brokers-only` it is advice, and `--before-stop` ignores it.",
+            remedy: MORE_MEMORY,
         }
     }
     "Certificates" {

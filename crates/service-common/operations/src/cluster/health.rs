@@ -1,9 +1,9 @@
 //! Says whether a cluster is healthy, or whether it can go on without a node.
 
 use super::mirrors::Mirrors;
-use super::services::{Services, not_ready};
+use super::services::{Probes, Services};
 use super::survey::{Survey, survey};
-use super::{checks, shares};
+use super::{checks, memory, shares};
 use crate::layout::LOOK_EVERY;
 use crate::{Error, tier};
 use headwater_client::AdminClient;
@@ -28,7 +28,7 @@ pub struct Options {
     pub before_stop: Option<BrokerId>,
     /// Look again for so long, until the answer is good.
     pub wait: Duration,
-    /// Leave out the mirrors, the registry, Connect, SQL and share groups.
+    /// Leave out the mirrors, the registry, Connect, SQL and share groups. A shortage of memory is then only advice.
     pub brokers_only: bool,
     /// Also ask `/readyz` at these addresses, such as `https://HOST:8081`.
     pub service_urls: Vec<String>,
@@ -78,22 +78,28 @@ async fn judge(
         checks::DRILL.finding(Vec::from_iter(is_drill.then(|| survey.cluster_id.clone()))),
         unchecked_store(&survey.tier),
     ];
+    let mut of_memory = memory::findings::findings(&survey.reports);
     let findings = match options.before_stop {
         Some(node) if !survey.may_have(node) => return Err(Error::NoSuchNode(node)),
         Some(node) => survey.before_stop(node),
-        None if options.brokers_only => survey.findings_with(always),
+        None if options.brokers_only => {
+            let mut findings = survey.findings_with(always.into_iter().chain(of_memory));
+            memory::findings::make_advice(&mut findings);
+            findings
+        }
         None => {
-            let (mirrors, services, not_ready, shares) = tokio::join!(
+            let (mirrors, services, probes, shares) = tokio::join!(
                 Box::pin(Mirrors::read(admin)),
                 Services::read(admin, &survey.layout),
-                not_ready(admin, &options.service_urls),
+                Probes::ask(admin, &options.service_urls),
                 shares::findings(admin, &survey.layout)
             );
             survey.services = services;
             survey.services.read_only = mirrors.read_only_topics();
             survey.services.read_risks(admin).await;
-            let more = always.into_iter().chain(mirrors.findings(is_drill));
-            survey.findings_with(more.chain([not_ready]).chain(shares))
+            of_memory.iter_mut().for_each(|finding| probes.add_subjects(finding));
+            let more = always.into_iter().chain(of_memory).chain(mirrors.findings(is_drill));
+            survey.findings_with(more.chain([probes.not_ready()]).chain(shares))
         }
     };
     let ok = findings.iter().all(|finding| finding.severity == Severity::Advice);

@@ -13,6 +13,7 @@ pub(crate) mod identity;
 mod leaders;
 mod links;
 pub mod members;
+pub mod memory;
 mod mirrors;
 mod quorum;
 mod racks;

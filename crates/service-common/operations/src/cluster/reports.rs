@@ -1,4 +1,4 @@
-//! Asks each broker for the facts that only it knows: disk space, certificates and slow producers.
+//! Asks each broker for the facts that only it knows: disk space, memory, certificates and slow producers.
 //!
 //! Fenced brokers are asked too, because one that still runs can name the cause.
 
@@ -9,6 +9,7 @@ use headwater_client::admin::BrokerDescription;
 use headwater_client::{Address, AdminClient, CallError, Client, Connection, ConnectionConfig};
 use headwater_protocol::extension::WaitingProducer;
 use headwater_protocol::extension::balancer::{BalancerState, Reserve};
+use headwater_protocol::extension::memory::{Holders, NodeMemory};
 use headwater_protocol::extension::monitoring::{HEALTH_SOFTWARE, NodeHealth};
 use headwater_protocol::messages::describe_cluster::DescribeClusterRequest;
 use headwater_protocol::messages::describe_log_dirs::{
@@ -38,6 +39,7 @@ pub struct BrokerReport {
     /// The log directories that work and whose size is known.
     pub disks: Vec<Disk>,
     pub health: NodeHealth,
+    pub memory: NodeMemory,
     pub waiting_producers: Vec<WaitingProducer>,
     pub balancer: Option<BalancerState>,
 }
@@ -80,6 +82,7 @@ async fn ask(
     let mut request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
     NodeHealth::request(&mut request.unknown_tagged_fields);
     BalancerState::request(&mut request.unknown_tagged_fields);
+    Holders::OfShortBudgets.add_to(&mut request.unknown_tagged_fields);
     let first = async {
         let connection = connect(admin.client(), broker.id, &address).await?;
         describe(&connection, request).await.map(|response| (connection, response))
@@ -106,6 +109,7 @@ async fn ask(
     Ok(Some(BrokerReport {
         disks,
         health: health.unwrap_or_default(),
+        memory: NodeMemory::find_in(fields).unwrap_or_default(),
         waiting_producers: WaitingProducer::find_all(fields),
         balancer: BalancerState::find_in(fields),
     }))

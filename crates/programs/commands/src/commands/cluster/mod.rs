@@ -4,6 +4,7 @@ mod balancer;
 mod describe;
 mod drain;
 mod health;
+mod memory;
 mod remove;
 
 use crate::connect::with_admin;
@@ -18,6 +19,8 @@ pub enum Command {
     Describe(describe::Describe),
     /// Check the cluster's health, or whether a node may be stopped; the exit code is 1 if not
     Health(health::Health),
+    /// Show each broker's memory: its limit, its budgets and their largest holders
+    Memory(memory::Memory),
     /// Show what the automatic balancer does and why, or preview the loss of a broker or rack
     Balancer(balancer::Balancer),
     /// Move all replicas away from brokers, and cordon or remove them
@@ -36,6 +39,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         match command {
             Command::Describe(command) => command.run(&admin, format).await,
             Command::Health(command) => command.run(&admin, global).await,
+            Command::Memory(command) => command.run(&admin, format).await,
             Command::Balancer(command) => command.run(&admin, format).await,
             Command::Drain(command) => command.run(&admin, format).await,
             Command::Remove(command) => command.run(&admin, format).await,

@@ -8,7 +8,7 @@ mod registry;
 mod rules;
 mod tables;
 
-pub use probe::not_ready;
+pub use probe::Probes;
 
 use crate::groups::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL};
 use crate::layout::Layout;
