@@ -1,51 +1,45 @@
 //! Limits the memory of the clients' commands that wait for the controller. A command outlives its connection.
 
 use headwater_metadata::command::{Command, CommandError};
+use headwater_settings::{Account, Budget, Charge, Pool};
 use headwater_types::ErrorCode;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The bytes of one permit. A smaller command always passes, and only the controller's queue limits their number.
-const UNIT_BYTES: usize = 1 << 10;
-/// Larger commands have one half of the budget, so that they block no ordinary ones.
-const ORDINARY_UNITS_MAX: usize = 64;
+/// A smaller command always passes, and only the controller's queue limits their number.
+const FREE_BYTES: usize = 1 << 10;
+/// A larger command leaves the budget's reserve to the ordinary ones.
+const ORDINARY_BYTES_MAX: usize = 64 << 10;
+/// The memory of one encoded byte: the command is held decoded, and encoded on its way.
+const MEMORY_FACTOR: usize = 8;
 
 pub(crate) struct CommandBudget {
-    /// The permits of each half.
-    units: u32,
-    ordinary: Arc<Semaphore>,
-    large: Arc<Semaphore>,
-    pub rejections: AtomicU64,
+    account: Account,
+    reserve_bytes: usize,
 }
 
 impl CommandBudget {
-    pub fn new(bytes: usize) -> Self {
-        let units = u32::try_from(bytes / 2 / UNIT_BYTES).unwrap_or(u32::MAX);
-        let half = || Arc::new(Semaphore::new(units as usize));
-        Self { units, ordinary: half(), large: half(), rejections: 0.into() }
+    /// There is no budget without a memory limit.
+    pub fn new(pool: &Pool) -> Option<Self> {
+        pool.memory().limit()?;
+        let reserve_bytes = pool.memory().reserve(Budget::Commands);
+        Some(Self { account: pool.account(Budget::Commands), reserve_bytes })
     }
 
-    pub fn budget_bytes(&self) -> usize {
-        2 * self.units as usize * UNIT_BYTES
-    }
-
-    pub fn used_bytes(&self) -> usize {
-        let free = self.ordinary.available_permits() + self.large.available_permits();
-        self.budget_bytes() - free * UNIT_BYTES
-    }
-
-    /// A command that is larger than its half takes all of it.
-    pub fn reserve(&self, command: &Command) -> Result<OwnedSemaphorePermit, CommandError> {
-        let units = command.encode().len() / UNIT_BYTES;
-        let half = if units <= ORDINARY_UNITS_MAX { &self.ordinary } else { &self.large };
-        let units = units.min(self.units as usize) as u32;
-        Arc::clone(half).try_acquire_many_owned(units).map_err(|_| {
-            self.rejections.fetch_add(1, Relaxed);
-            let text = "Other large requests wait for the controller; try again.";
-            CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text)
-        })
+    /// A command of any size passes if it is alone.
+    pub fn reserve(&self, command: &Command) -> Result<Charge, CommandError> {
+        let length = command.encode().len();
+        let bytes = if length < FREE_BYTES { 0 } else { length * MEMORY_FACTOR };
+        let left_bytes = if length > ORDINARY_BYTES_MAX { self.reserve_bytes } else { 0 };
+        if self.account.has_room(bytes + left_bytes) {
+            return Ok(self.account.charge(bytes));
+        }
+        if self.account.used() == 0 {
+            return Ok(self.account.charge(bytes.min(self.reserve_bytes / 2)));
+        }
+        let text = format!(
+            "{} Other large requests wait for the controller; try again.",
+            self.account.refuse()
+        );
+        Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text))
     }
 }
 
@@ -53,27 +47,26 @@ impl CommandBudget {
 mod tests {
     use super::*;
     use headwater_metadata::command::{Command, CreateTopics, NewTopic};
+    use headwater_settings::{Memory, Servers};
 
     fn command(bytes: usize) -> Command {
-        let topic = NewTopic {
-            name: "n".repeat(bytes),
-            partitions: 1,
-            replication_factor: 1,
-            assignments: Vec::new(),
-            configs: Vec::new(),
-        };
+        let topic = NewTopic { name: "n".repeat(bytes), ..NewTopic::default() };
         Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: true })
     }
 
     #[test]
     fn a_large_command_blocks_only_other_large_ones() {
-        let budget = CommandBudget::new(1 << 20);
+        let pool = Pool::new(Memory::new(256 << 20, Servers::Broker));
+        let budget = CommandBudget::new(&pool).unwrap();
+        let borrowed = [(); 5].map(|()| budget.reserve(&command(1 << 20)).unwrap());
+        drop(borrowed);
+        let _state = pool.account(Budget::Groups).charge(256 << 20);
         let huge = budget.reserve(&command(5 << 20)).unwrap();
         let refused = budget.reserve(&command(100_000)).unwrap_err();
         assert_eq!(refused.code, ErrorCode::ThrottlingQuotaExceeded);
-        assert!(budget.reserve(&command(60_000)).is_ok());
+        assert!(budget.reserve(&command(30_000)).is_ok());
         drop(huge);
         assert!(budget.reserve(&command(100_000)).is_ok());
-        assert_eq!(budget.used_bytes(), 0);
+        assert_eq!(budget.account.used(), 0);
     }
 }

@@ -9,28 +9,29 @@ mod output;
 
 pub(crate) use output::Output;
 
-use crate::connection_memory::Charge;
-use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
+use crate::connection_memory::ConnectionCharge;
+use crate::frame_budget::{FrameClock, FrameMemory, SMALL_FRAME_MAX};
 use crate::latency::RequestTimestamps;
 use crate::logins::{LOGIN_FRAME_BYTES_MAX, LOGIN_TIME_MAX_MS};
-use crate::receive::{Received, Receiver};
+use crate::receive::{Received, Receiver, has_waiting};
 use crate::shared::RefusalReason;
 use crate::socket::Flushed;
 use crate::worker::{WorkerShell, WorkerState};
 use bytes::{Bytes, BytesMut};
 use close_reason::CloseReason;
 use headwater_node::{ConnectionId, Reply};
+use headwater_protocol::ApiKey;
 use headwater_security::tls::ListenerTls;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::net::IpAddr;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::Notify;
 
 /// The maximum number of consecutive read rounds before the task yields to the worker's other connections.
 const ROUNDS_MAX: usize = 16;
@@ -46,6 +47,10 @@ const FRAME_OVERHEAD_BYTES: usize = 64;
 /// precedence. Java's consumer reads only while it polls, and its polls can be 5 minutes apart
 /// (`max.poll.interval.ms`). A shorter timeout would disconnect well-behaved clients.
 const SEND_STALL_MAX_MS: u64 = 600_000;
+/// A connection that waits for memory looks again after this time.
+const MEMORY_RETRY: Duration = Duration::from_millis(20);
+/// A fetch waits at most this long for memory, in ms. Clients give a request 30 s.
+const FETCH_WAIT_MAX_MS: u64 = 15_000;
 
 /// Serves a connection until it closes.
 pub(crate) async fn serve(
@@ -75,7 +80,8 @@ pub(crate) async fn serve(
         disconnect_epoch,
         stream: Arc::new(stream),
         receiver: Receiver::default(),
-        reservation: Reservation::NotRequested,
+        frame_memory: FrameMemory::default(),
+        fetch_waits_since_ms: Cell::new(None),
         read: Vec::new(),
         frames: VecDeque::new(),
         frames_copied: false,
@@ -126,8 +132,9 @@ struct Connection<'a> {
     disconnect_epoch: u64,
     stream: Arc<TcpStream>,
     receiver: Receiver,
-    /// Memory reserved for the frame being received.
-    reservation: Reservation,
+    frame_memory: FrameMemory,
+    /// Since when the oldest received request, a fetch, has waited for memory, in elapsed ms.
+    fetch_waits_since_ms: Cell<Option<u64>>,
     /// The frames from the current read. Empty between reads.
     read: Vec<Bytes>,
     /// Received requests that have not been handled yet, in order. The socket is not read until this queue is empty.
@@ -144,7 +151,7 @@ struct Connection<'a> {
     /// The timeout for the rest of a partly received frame.
     frame_clock: FrameClock,
     /// The connection's use of the memory budget, if there is one. Other brokers are exempt.
-    charge: Option<Charge<'a>>,
+    charge: Option<ConnectionCharge<'a>>,
 }
 
 /// A connection's parts of the worker's state.
@@ -154,39 +161,21 @@ struct Parts<'a> {
     buffer: &'a mut BytesMut,
 }
 
-/// The memory reservation for the frame being received.
-enum Reservation {
-    /// No memory has been requested, because no frame is arriving or its length is not known yet.
-    NotRequested,
-    /// Other connections hold the memory that this frame needs. Reading pauses meanwhile.
-    Requested(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>),
-    /// Any memory that the frame needs is reserved, so reading may continue.
-    Granted { _permit: Option<OwnedSemaphorePermit> },
-}
-
-impl Reservation {
-    fn is_requested(&self) -> bool {
-        matches!(self, Self::Requested(_))
-    }
-
-    /// Waits for the requested memory, or forever if none was requested. Cancel-safe.
-    async fn granted(&mut self) -> Option<OwnedSemaphorePermit> {
-        match self {
-            Self::Requested(reservation) => reservation.as_mut().await,
-            Self::NotRequested | Self::Granted { .. } => std::future::pending().await,
-        }
-    }
-}
-
 /// The next step of a connection's task after a round.
 enum Next {
     Again,
-    /// Waits for the socket, for memory or for a parked request.
+    /// Waits for the socket or for a parked request.
     Wait(Interest),
+    /// Waits a moment for memory.
+    Retry,
     /// Waits until a test resumes the broker.
     Pause,
     /// Handles the received requests with the faults that a test has injected.
     Inject,
+}
+
+fn api_key_of(frame: &[u8]) -> i16 {
+    frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key))
 }
 
 impl Connection<'_> {
@@ -219,6 +208,10 @@ impl Connection<'_> {
                 Next::Again => tokio::task::yield_now().await,
                 Next::Wait(wanted) => self.wait(wanted).await?,
                 // Box these futures, so that they do not enlarge the task of every connection.
+                Next::Retry => {
+                    let waiting = tokio::time::timeout(MEMORY_RETRY, self.wait(Interest::ERROR));
+                    Box::pin(waiting).await.unwrap_or(Ok(()))?;
+                }
                 Next::Pause => Box::pin(self.apply_injected_faults(Duration::ZERO)).await?,
                 Next::Inject => {
                     Box::pin(self.handle_frames_with_faults()).await?;
@@ -256,7 +249,7 @@ impl Connection<'_> {
         tokio::select! {
             biased;
             () = self.wakeup.notified() => {}
-            permit = self.reservation.granted() => self.reservation = Reservation::Granted { _permit: permit },
+            () = self.frame_memory.wait_for_place() => self.frame_clock.stop(),
             ready = ready => {
                 ready?;
                 return if wanted == Interest::ERROR { Err(CloseReason::PeerClosed) } else { Ok(()) };
@@ -280,7 +273,8 @@ impl Connection<'_> {
         if let Some(end) = self.close_reason.take_if(|_| is_sent && self.frames.is_empty()) {
             return Err(end);
         }
-        let wanted = match (is_sent, self.wants_to_read(parts)) {
+        let waits_for_memory = self.frame_memory.is_waiting();
+        let wanted = match (is_sent, !waits_for_memory && self.wants_to_read(parts)) {
             (false, _) => Interest::WRITABLE,
             (true, true) => Interest::READABLE,
             (true, false) => Interest::ERROR,
@@ -288,6 +282,9 @@ impl Connection<'_> {
         parts.output.awaits_request = wanted == Interest::READABLE;
         self.update_frame_clock(wanted);
         self.update_charge(parts)?;
+        if is_sent && (waits_for_memory || self.fetch_waits_since_ms.get().is_some()) {
+            return Ok(Next::Retry);
+        }
         Ok(Next::Wait(wanted))
     }
 
@@ -302,8 +299,8 @@ impl Connection<'_> {
             (self.charge, output.is_charged) = (None, false);
             return Ok(());
         }
-        let is_reserved = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
-        let mut held_bytes = if is_reserved { 0 } else { self.receiver.memory_bytes() };
+        let mut held_bytes =
+            if self.frame_memory.is_counted() { 0 } else { self.receiver.memory_bytes() };
         if !self.frames.is_empty() {
             held_bytes +=
                 self.frames.iter().map(|it| it.len() + FRAME_OVERHEAD_BYTES).sum::<usize>();
@@ -324,7 +321,6 @@ impl Connection<'_> {
     fn wants_to_read(&self, parts: &Parts<'_>) -> bool {
         self.close_reason.is_none()
             && self.frames.is_empty()
-            && !self.reservation.is_requested()
             && parts.requests.has_room()
             && !self.must_defer_frame(parts)
     }
@@ -332,15 +328,15 @@ impl Connection<'_> {
     /// Whether to postpone reading a large frame, because its request must wait for earlier ones. If read now, it could
     /// stay in memory for minutes, outside the memory limit: `FrameBudget` counts only partly received frames.
     fn must_defer_frame(&self, parts: &Parts<'_>) -> bool {
-        matches!(self.reservation, Reservation::NotRequested)
-            && self.receiver.frame_bytes() > SMALL_FRAME_MAX
+        self.receiver.frame_bytes() > SMALL_FRAME_MAX
+            && !self.frame_memory.is_in_use()
             && !parts.requests.may_begin(self.receiver.partial_frame())
     }
 
     /// Starts or stops the timeout for a partly received frame. It runs while the broker waits for the client's bytes.
     /// If the frame holds reserved memory, it also runs while the client does not read its responses.
     fn update_frame_clock(&mut self, wanted: Interest) {
-        let holds_room = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
+        let holds_room = self.frame_memory.is_counted() && !self.frame_memory.is_waiting();
         if holds_room || wanted == Interest::READABLE && self.receiver.is_within_frame() {
             self.frame_clock.run(self.elapsed_ms());
         } else {
@@ -378,22 +374,24 @@ impl Connection<'_> {
         if !self.wants_to_read(parts) {
             return false;
         }
-        let frame_bytes = self.receiver.frame_bytes();
-        if frame_bytes > 0 && matches!(self.reservation, Reservation::NotRequested) {
-            match self.shell.shared.budget.reserve(frame_bytes) {
-                None => self.reservation = Reservation::Granted { _permit: None },
-                Some(reservation) => {
-                    self.reservation = Reservation::Requested(Box::pin(reservation));
-                    return false;
-                }
-            }
-        }
+        let (arrived, length) = (self.receiver.arrived_bytes(), self.receiver.frame_bytes());
+        let is_complete =
+            || has_waiting(&self.stream, length - arrived, parts.output.tls.is_some());
+        let budget = &self.shell.shared.budget;
+        let Some(buffer_bytes) = self.frame_memory.capacity(budget, (arrived, length), is_complete)
+        else {
+            return false;
+        };
         let before_login = parts.requests.login_frame_bytes_max();
         match self.receiver.read(
             &self.stream,
             parts.output.tls.as_deref_mut(),
             parts.buffer,
-            before_login.map_or(self.shell.frame_bytes_max, |max| max.min(LOGIN_FRAME_BYTES_MAX)),
+            (
+                before_login
+                    .map_or(self.shell.frame_bytes_max, |max| max.min(LOGIN_FRAME_BYTES_MAX)),
+                buffer_bytes,
+            ),
             &mut self.read,
         ) {
             Ok(Received::Blocked) => return false,
@@ -407,11 +405,26 @@ impl Connection<'_> {
         true
     }
 
-    /// Whether the oldest received request may be handled: no earlier request blocks it, and the unsent responses are
-    /// below their limit.
+    /// Whether the oldest received request may be handled: no earlier request blocks it, the unsent responses are below
+    /// their limit, and it need not wait for memory.
     fn may_handle(&self, parts: &Parts<'_>) -> bool {
-        self.frames.front().is_some_and(|frame| parts.requests.may_begin(frame))
-            && parts.output.queue.bytes() < UNSENT_BYTES_MAX
+        let since_ms = self.fetch_waits_since_ms.take();
+        let Some(frame) = self.frames.front() else { return false };
+        if !parts.requests.may_begin(frame) || parts.output.queue.bytes() >= UNSENT_BYTES_MAX {
+            return false;
+        }
+        let Some(charge) = &self.charge else { return true };
+        let is_fetch =
+            [ApiKey::Fetch.code(), ApiKey::ShareFetch.code()].contains(&api_key_of(frame));
+        if !is_fetch || !charge.should_wait() {
+            return true;
+        }
+        let since_ms = since_ms.unwrap_or(self.elapsed_ms());
+        if self.elapsed_ms() > since_ms + FETCH_WAIT_MAX_MS {
+            return true;
+        }
+        self.fetch_waits_since_ms.set(Some(since_ms));
+        false
     }
 
     /// Takes the oldest received request if it may be handled.
@@ -445,7 +458,7 @@ impl Connection<'_> {
         begun_us: u64,
     ) -> Result<u64, CloseReason> {
         let shared = &*self.shell.shared;
-        let api_key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
+        let api_key = api_key_of(&frame);
         let outcome = state.handle(shared, self.id, frame, injected);
         let (handled_us, received_us) = (shared.clock.elapsed_us(), self.active_us);
         let parts = &mut self.parts(state)?;
@@ -487,7 +500,9 @@ impl Connection<'_> {
             // A frame is complete, so reset its timeout and release its reserved memory. Any remaining bytes belong to
             // a new frame.
             self.frame_clock.stop();
-            self.reservation = Reservation::NotRequested;
+            if self.frame_memory.is_in_use() {
+                self.frame_memory = FrameMemory::default();
+            }
         }
     }
 
@@ -518,14 +533,14 @@ impl Connection<'_> {
                 return Some(CloseReason::SendTimeout);
             }
         }
-        let frame_bytes = self.receiver.frame_bytes();
-        if let Some(has_run_out) = self.frame_clock.has_expired(frame_bytes, now_ms) {
+        let time_max_ms = self.frame_memory.time_max_ms(self.receiver.frame_bytes());
+        if let Some(has_run_out) = self.frame_clock.has_expired(time_max_ms, now_ms) {
             return has_run_out.then_some(CloseReason::ReceiveTimeout);
         }
         let active_ms = output.last_response_ms.max(self.active_us / 1_000);
         let idle = now_ms.saturating_sub(active_ms) > self.shell.idle_max_ms
             && output.queue.is_empty()
-            && !self.reservation.is_requested()
+            && !self.frame_memory.is_waiting()
             && requests.in_flight() == 0;
         idle.then_some(CloseReason::Idle)
     }

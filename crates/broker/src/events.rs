@@ -283,9 +283,8 @@ fn log_events(events: Vec<NodeEvent>) {
                 "there are more producer ids than max.producer.ids, so idle ones expire early; look for a client of this \
                  topic that keeps creating producers"
             ),
-            NodeEvent::TransactionBudgetFull => tracing::warn!(
-                "the memory budget for transactional ids is full, so new ones get POLICY_VIOLATION; reuse ids, lower \
-                 transactional.id.expiration.ms, or raise transaction.coordinator.memory.bytes"
+            NodeEvent::MemoryShortage(shortage) => tracing::warn!(
+                "requests are refused. {shortage} `headwater cluster memory` shows who holds the memory"
             ),
             NodeEvent::OversizedWrite(write) => tracing::warn!(
                 topic = &*write.replica.topic,

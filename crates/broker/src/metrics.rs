@@ -181,7 +181,7 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     }
     page.add("headwater_log_evicted_bytes_total", &[], shared.node.evicted_bytes());
     page.add("kafka_server_replicamanager_produceridcount", &[], shared.node.producer_id_count());
-    page.add("headwater_producer_ids_max", &[], shared.node.view().settings.max_producer_ids);
+    page.add("headwater_producer_ids_max", &[], shared.node.producer_ids_max());
     page.add("headwater_producer_ids_evicted_total", &[], shared.node.evicted_producer_ids());
     page.add("headwater_log_scrubbed_bytes_total", &[], shared.node.scrubbed_bytes());
     let name = "kafka_log_logmanager_offlinelogdirectorycount";

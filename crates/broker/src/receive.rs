@@ -50,8 +50,7 @@ pub(crate) enum ReceiveError {
 }
 
 impl Receiver {
-    /// The length of the partly received frame, or 0 if unknown. The caller must reserve memory for it before reading
-    /// more.
+    /// The length of the partly received frame, or 0 if unknown.
     pub fn frame_bytes(&self) -> usize {
         self.expected_bytes
     }
@@ -60,6 +59,11 @@ impl Receiver {
     /// [`frame_bytes`](Self::frame_bytes) is known.
     pub fn partial_frame(&self) -> &[u8] {
         self.partial.get(PREFIX_BYTES..).unwrap_or_default()
+    }
+
+    /// How many of [`frame_bytes`](Self::frame_bytes) have been received.
+    pub fn arrived_bytes(&self) -> usize {
+        self.partial.len()
     }
 
     /// The memory of the partly received frame.
@@ -72,13 +76,14 @@ impl Receiver {
         !self.partial.is_empty()
     }
 
-    /// Reads once, and appends each completed frame to `frames`, without its prefix.
+    /// Reads once, and appends each completed frame to `frames`, without its prefix. The buffer of a partly received
+    /// frame grows to `buffer_bytes`, which must exceed the bytes that have arrived.
     pub fn read(
         &mut self,
         stream: &TcpStream,
         tls: Option<&mut Session>,
         shared: &mut BytesMut,
-        frame_bytes_max: usize,
+        (frame_bytes_max, buffer_bytes): (usize, usize),
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
         if std::mem::take(&mut self.is_drained) {
@@ -87,8 +92,13 @@ impl Receiver {
         // If more bytes are waiting, read the rest of a short frame together with the following frames, to save a read.
         let goes_on = std::mem::take(&mut self.is_behind) && self.expected_bytes <= READ_BYTES / 2;
         if self.expected_bytes > 0 && !goes_on {
-            let missing = self.expected_bytes.saturating_sub(self.partial.len());
-            self.partial.reserve(missing);
+            let missing = buffer_bytes.saturating_sub(self.partial.len());
+            if self.partial.capacity() < buffer_bytes {
+                // `reserve` could double the capacity beyond what is counted.
+                let arrived =
+                    std::mem::replace(&mut self.partial, BytesMut::with_capacity(buffer_bytes));
+                self.partial.extend_from_slice(&arrived);
+            }
             return match read_once(stream, tls, &mut self.partial, missing) {
                 Ok(0) => Ok(Received::End),
                 Ok(_) => {
@@ -174,6 +184,12 @@ pub(crate) fn read_socket(
         let _ = stream.try_io(Interest::READABLE, emptied);
     }
     Ok(count)
+}
+
+/// Whether a socket holds `bytes` of a frame, with a margin for the overhead of TLS.
+pub(crate) fn has_waiting(stream: &TcpStream, bytes: usize, has_tls: bool) -> bool {
+    let needed = if has_tls { bytes + bytes / 1_000 } else { bytes };
+    rustix::io::ioctl_fionread(stream).is_ok_and(|waiting| waiting >= needed as u64)
 }
 
 fn blocked_or(error: io::Error) -> Result<Received, ReceiveError> {

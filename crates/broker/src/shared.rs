@@ -76,7 +76,7 @@ pub(crate) struct Shared {
     pub tier: Arc<Tier>,
     pub budget: FrameBudget,
     /// These two exist only under a memory limit.
-    pub connection_memory: Option<ConnectionMemory>,
+    pub connection_memory: Option<Arc<ConnectionMemory>>,
     pub command_budget: Option<CommandBudget>,
     pub connection_quotas: ConnectionQuotas,
     pub timers: Timers,
@@ -234,12 +234,14 @@ impl Shell for Delivery<'_> {
             }),
             None => shared.report_failed_auto_creation(&asked_about, outcome),
         };
-        let permit = match budget.map(|budget| budget.reserve(&command)).transpose() {
-            Ok(permit) => permit,
+        let admitted = self.shared.node.admit_replicas(&command);
+        let charge = match admitted.and_then(|()| budget.map(|it| it.reserve(&command)).transpose())
+        {
+            Ok(charge) => charge,
             Err(error) => return respond(Err(error)),
         };
         let reply = move |outcome| {
-            drop(permit);
+            drop(charge);
             respond(outcome);
         };
         if reload::applies_to(self.shared, &command) {

@@ -31,7 +31,6 @@ use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_node::quorum::QuorumSource;
 use headwater_node::start::{self, OpenLogDirsError, OpenedLogDirs};
 use headwater_node::{BrokerLogDir, CLEANERS_MAX, Node, NodeStart};
-use headwater_settings::Budget;
 use headwater_types::Uuid;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -210,9 +209,9 @@ pub(crate) fn prepare(
     });
     let clock = clock.steadied_by(&node);
     let settings = Arc::clone(&node.view().settings);
-    let budget = FrameBudget::new(settings.memory);
-    let connection_memory = settings.connection_memory_bytes.map(ConnectionMemory::new);
-    let command_budget = settings.memory.bytes(Budget::Commands).map(CommandBudget::new);
+    let budget = FrameBudget::new(node.memory());
+    let connection_memory = ConnectionMemory::new(node.memory(), settings.connection_memory_bytes);
+    let command_budget = CommandBudget::new(node.memory());
     let shared = Arc::new_cyclic(|shared| Shared {
         tier: Tier::new(
             Weak::<Shared>::clone(shared),

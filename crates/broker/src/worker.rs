@@ -6,7 +6,7 @@ mod state;
 pub(crate) use state::{Wakes, WorkerState, resume_inline};
 
 use crate::connection::serve;
-use crate::connection_memory::Charge;
+use crate::connection_memory::ConnectionCharge;
 use crate::connection_quotas::ConnectionSlot;
 use crate::mailbox::{Mailbox, Message};
 use crate::security::{Session, handshake};
@@ -187,8 +187,13 @@ impl WorkerShell {
     }
 
     /// Counts a new connection in the memory budget.
-    pub fn charge(&self, id: ConnectionId, peer: IpAddr, has_tls: bool) -> Option<Charge<'_>> {
-        let memory = self.shared.connection_memory.as_ref()?;
+    pub fn charge(
+        &self,
+        id: ConnectionId,
+        peer: IpAddr,
+        has_tls: bool,
+    ) -> Option<ConnectionCharge<'_>> {
+        let memory = self.shared.connection_memory.as_deref()?;
         Some(memory.open(peer, has_tls, self.wakeup(id)?, self.shared.clock.elapsed_ms()))
     }
 
@@ -200,11 +205,11 @@ impl WorkerShell {
         stream: TcpStream,
         tls: Arc<ListenerTls>,
         peer: IpAddr,
-        charge: Option<&Charge<'_>>,
+        charge: Option<&ConnectionCharge<'_>>,
     ) -> Option<(TcpStream, Box<Session>)> {
         let wakeup = self.wakeup(id)?;
         let stop = async {
-            while !self.is_stopping() && !charge.is_some_and(Charge::is_evicted) {
+            while !self.is_stopping() && !charge.is_some_and(ConnectionCharge::is_evicted) {
                 wakeup.notified().await;
             }
         };

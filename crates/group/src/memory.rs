@@ -77,8 +77,13 @@ impl Record {
 impl Groups {
     /// The estimated memory of all groups.
     pub fn memory_bytes(&self) -> usize {
-        let groups = self.groups.iter().map(|(id, group)| group.memory_bytes(id));
-        groups.sum::<usize>() + self.shares.memory_bytes()
+        self.sizes().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// The id and the estimated memory of each group.
+    pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        let groups = self.groups.iter().map(|(id, group)| (&**id, group.memory_bytes(id)));
+        groups.chain(self.shares.sizes())
     }
 
     /// The estimated memory of one group.

@@ -216,8 +216,8 @@ pub enum NodeEvent {
     },
     /// The broker had more producer ids than `max.producer.ids`.
     ProducerIdExcess(ProducerIdExcess),
-    /// The memory budget for transactional ids has rejected its first request.
-    TransactionBudgetFull,
+    /// A memory budget has refused requests.
+    MemoryShortage(headwater_settings::Shortage),
     /// An internal topic has rejected a coordinator's write as too large.
     OversizedWrite(OversizedWrite),
     /// The balancer has requested a move or found an obstacle.
@@ -327,7 +327,7 @@ impl NodeEvents {
             | NodeEvent::ClockSkew(_)
             | NodeEvent::CutOff { .. }
             | NodeEvent::ProducerIdExcess(_)
-            | NodeEvent::TransactionBudgetFull => &mut queue.rare,
+            | NodeEvent::MemoryShortage(_) => &mut queue.rare,
             _ => &mut queue.others,
         };
         if events.len() < QUEUED_MAX {
@@ -420,11 +420,14 @@ mod tests {
         for _ in 0..QUEUED_MAX {
             events.record(NodeEvent::LeaderReached { leader: BrokerId(2) });
         }
-        for event in [write(1), NodeEvent::TransactionBudgetFull, write(2)] {
+        let pool = headwater_settings::Pool::of_process();
+        let rare =
+            NodeEvent::MemoryShortage(pool.account(headwater_settings::Budget::Groups).refuse());
+        for event in [write(1), rare.clone(), write(2)] {
             events.record(event);
         }
         let taken = events.take();
-        assert_eq!(taken[..2], [NodeEvent::TransactionBudgetFull, write(2)]);
+        assert_eq!(taken[..2], [rare, write(2)]);
         assert_eq!(taken.len(), QUEUED_MAX + 2);
     }
 }

@@ -136,6 +136,7 @@ mod error;
 mod events;
 mod features;
 mod groups;
+mod memory;
 mod node;
 mod outbox;
 mod parked;
@@ -169,8 +170,7 @@ pub use clock::SteadyClock;
 pub use connection::{Connection, IN_FLIGHT_MAX};
 pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{
-    BudgetUsage, OFFSETS_TOPIC, OversizedWrite, TRANSACTIONS_TOPIC, coordinator_of,
-    transaction_partition_of,
+    OFFSETS_TOPIC, OversizedWrite, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of,
 };
 pub use events::{DiscardReason, MirrorAbort, NodeEvent, Replica, TruncatedRecords};
 pub use groups::{

@@ -1,6 +1,6 @@
 //! The broker without sockets, threads or clock.
 //!
-//! The state that all workers share: the metadata image, the local partitions and the eight subsystems.
+//! The state that all workers share: the metadata image, the local partitions and the subsystems.
 //! Requests enter through a [`Worker`](crate::Worker). Other inputs (a committed image, a completed sync, a tick) enter
 //! through the methods here.
 
@@ -15,6 +15,7 @@ use crate::clients::request_counts::RequestCounts;
 use crate::clock::SteadyClock;
 use crate::events::{NodeEvent, NodeEvents};
 use crate::groups::{self, GroupSubsystem};
+use crate::memory::MemorySubsystem;
 use crate::outbox::Outbox;
 use crate::partition::Partition;
 use crate::quorum::{QuorumSource, QuorumStatus};
@@ -98,6 +99,7 @@ pub struct Node {
     pub(crate) transactions: TransactionSubsystem,
     pub(crate) shares: ShareSubsystem,
     pub(crate) balancer: BalancerSubsystem,
+    pub(crate) memory: MemorySubsystem,
 }
 
 /// Dropping a node does not fsync its logs. Only a clean shutdown does.
@@ -117,16 +119,18 @@ impl Node {
         let settings = Arc::new(BrokerConfig::resolve(layers(&start.server, &image, start.me)));
         let log_dirs = LogDirs::new(start.folders, start.server.log_dirs.clone());
         let events = Arc::<NodeEvents>::default();
+        let pool = headwater_settings::Pool::of_broker(settings.memory);
         let clock = Arc::<SteadyClock>::default();
         Self {
             clients: ClientSubsystem::new(&settings, start.seed),
             security: SecuritySubsystem::new(&start.server, start.authorizer),
-            storage: StorageSubsystem::new(log_dirs, &settings, start.seed, &events),
+            storage: StorageSubsystem::new(log_dirs, &settings, start.seed, &events, &pool),
             replication: ReplicationSubsystem::default(),
-            groups: GroupSubsystem::new(start.seed, &events),
-            transactions: TransactionSubsystem::new(&events),
-            shares: ShareSubsystem::new(&events),
+            groups: GroupSubsystem::new(start.seed, &events, &pool),
+            transactions: TransactionSubsystem::new(&events, &pool),
+            shares: ShareSubsystem::new(&events, &pool),
             balancer: BalancerSubsystem::default(),
+            memory: MemorySubsystem::new(pool, &settings),
             me: start.me,
             server: start.server,
             incarnation: OnceLock::new(),

@@ -114,6 +114,11 @@ impl Sessions {
         Ok(step)
     }
 
+    /// The estimated memory of all sessions.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Opens a share session. It replaces the member's previous session, if any.
     fn open(
         &mut self,

@@ -102,7 +102,12 @@ impl Transactions {
 
     /// The estimated memory of all transactional ids.
     pub fn memory_bytes(&self) -> usize {
-        self.by_id.iter().map(|(id, transaction)| bytes_of(id, transaction)).sum()
+        self.sizes().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Each transactional id with its estimated memory.
+    pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.by_id.iter().map(|(id, transaction)| (&**id, bytes_of(id, transaction)))
     }
 
     /// The estimated memory of one transactional id.

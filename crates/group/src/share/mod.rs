@@ -193,7 +193,7 @@ impl Record {
 
 impl ShareGroups {
     /// The estimated memory of all share groups.
-    pub fn memory_bytes(&self) -> usize {
-        self.groups.iter().map(|(id, group)| group.memory_bytes(id)).sum()
+    pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.groups.iter().map(|(id, group)| (&**id, group.memory_bytes(id)))
     }
 }

@@ -1,28 +1,29 @@
-//! Limits the memory of one kind of coordinator on a broker.
+//! Counts the memory of one kind of coordinator on a broker.
 //!
-//! Each request that may add state first adds its estimate to a counter. Nothing subtracts from that counter. When it
-//! comes close to the budget, the state machines are measured, and the result replaces it.
+//! Each request that may add state first adds its estimate to the kind's account. When the account has no room, and
+//! at each tick, the state machines are measured, and the result replaces the estimates.
 //!
-//! The last quarter of the budget is a reserve, of which one principal may take a quarter. So a tenant that has filled
-//! the rest does not lock out the others. Loading is never refused, so a broker starts with more than its budget too.
+//! Where the pool's room ends, a reserve begins, of which one principal may take a quarter. So a tenant that has filled
+//! the rest does not lock out the others. If a setting fixes the budget, its last quarter is the reserve. Loading is
+//! never refused, so a broker starts with more than its budget too.
 //!
 //! Existing groups and transactional ids must survive restarts and rebalances, in which they grow for a while. So they
-//! get a larger part of the reserve, and an overdraft beyond the budget.
+//! get a larger part of the reserve, and an overdraft beyond it.
 
 use super::{Coordinator, CoordinatorKind, HostedMachine};
-use crate::events::NodeEvent;
+use crate::memory::Families;
 use crate::node::Node;
 use headwater_coordinator::Shard;
 use headwater_group::{Api, Groups, Response};
 use headwater_metadata::config::BrokerConfig;
-use headwater_settings::Budget;
+use headwater_settings::{Account, Budget, Charge, Holders, Pool};
 use headwater_share::ShareStates;
 use headwater_transaction::Transactions;
-use headwater_types::Now;
+use headwater_types::{ErrorCode, Now};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 const RESERVE_DIVISOR: usize = 4;
 /// One principal may take this fraction of the budget from the reserve.
@@ -35,6 +36,8 @@ const OVERDRAFT_DIVISOR: usize = 4;
 const MEASUREMENT_PAUSE_MS: u64 = 100;
 /// A measurement is repeated after this time, in ms, because state also expires.
 const MEASUREMENT_AGE_MAX_MS: u64 = 1_000;
+/// A tick measures at least this often, in ms, and at once after growth.
+const TICK_MEASUREMENT_MS: u64 = 5_000;
 /// The responses that wait for one partition's commit may take this fraction of the budget, and one more response.
 const DEFERRED_DIVISOR: usize = 64;
 /// The memory of a partition or a listed group in a response, without its texts.
@@ -49,16 +52,22 @@ type Growth<'r> = Option<(&'r str, usize)>;
 
 /// A state machine that can estimate its memory.
 pub(crate) trait Measured: headwater_coordinator::Machine {
-    /// The event for the budget's first rejection, if the response has no field for a message.
-    const FIRST_REJECTION: Option<NodeEvent> = None;
+    const BUDGET: Budget;
+    /// The setting that fixes the budget.
+    const SETTING: &'static str = "";
+    /// The error when the pool has no room. Clients retry it.
+    const SHORTAGE_ERROR: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
 
     fn coordinator(node: &Node) -> &Coordinator<Self>
     where
         Self: CoordinatorKind;
 
-    fn budget_bytes(settings: &BrokerConfig) -> Option<usize>;
+    /// The value of [`Self::SETTING`].
+    fn max_bytes(_: &BrokerConfig) -> Option<usize> {
+        None
+    }
 
-    fn all_bytes(&self) -> usize;
+    fn sizes(&self) -> impl Iterator<Item = (&str, usize)>;
 
     fn bytes_of(&self, key: &str) -> usize;
 
@@ -85,13 +94,12 @@ pub(crate) trait Measured: headwater_coordinator::Machine {
     }
 }
 
-#[derive(Default)]
 pub(super) struct MemoryBudget {
+    account: Account,
     /// The last measurement, plus all that may have been added since.
-    estimate: AtomicUsize,
+    estimate: Mutex<Charge>,
     /// The lowest measurement since the last loading. If it exceeds the budget, the overdraft begins there.
     loaded: AtomicUsize,
-    rejections: AtomicU64,
     /// This lock is taken before those of the state machines.
     reserve: Mutex<Reserve>,
 }
@@ -114,44 +122,97 @@ struct Taken {
 }
 
 impl MemoryBudget {
+    pub(super) fn new(pool: &Pool, budget: Budget) -> Self {
+        let account = pool.account(budget);
+        let (estimate, loaded, reserve) = (account.charge(0).into(), 0.into(), Mutex::default());
+        Self { account, estimate, loaded, reserve }
+    }
+
     pub(super) fn add_loaded(&self, bytes: usize) {
-        self.loaded.store(self.estimate.fetch_add(bytes, Relaxed) + bytes, Relaxed);
+        self.add(bytes);
+        self.loaded.store(self.account.used(), Relaxed);
     }
 
     pub(super) fn add(&self, bytes: usize) {
         if bytes > 0 {
-            self.estimate.fetch_add(bytes, Relaxed);
+            self.replace(0, bytes);
         }
     }
-}
 
-/// The state of one memory budget, for metrics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BudgetUsage {
-    /// The budget's name.
-    pub name: &'static str,
-    /// Its size.
-    pub budget_bytes: usize,
-    /// The estimated memory in use.
-    pub used_bytes: usize,
-    /// The number of rejected requests since the broker started.
-    pub rejections: u64,
-}
+    fn replace(&self, old: usize, new: usize) {
+        let estimate = &mut *self.estimate.lock();
+        estimate.resize(estimate.bytes().saturating_sub(old).saturating_add(new));
+    }
 
-impl Node {
-    /// Measures the coordinators that have a memory budget.
-    pub fn coordinator_memory(&self, now: Now) -> Vec<BudgetUsage> {
-        let settings = &self.view().settings;
-        let all = [
-            self.groups.coordinator.usage("groups", settings, now),
-            self.transactions.coordinator.usage("transactions", settings, now),
-            self.shares.coordinator.usage("share_states", settings, now),
-        ];
-        all.into_iter().flatten().collect()
+    /// Whether growth by `bytes` must come from the reserve.
+    fn needs_reserve(&self, bytes: usize) -> bool {
+        match self.account.max() {
+            Some(max) => self.account.used() + bytes > max - max / RESERVE_DIVISOR,
+            None => !self.account.has_room(bytes),
+        }
+    }
+
+    /// The estimate at which the reserve ends for new keys, or for existing ones.
+    fn reserve_end(&self, reserve: &Reserve, size: usize, exists: bool) -> usize {
+        let end = match self.account.max() {
+            Some(max) if exists => max.max(self.loaded.load(Relaxed)),
+            Some(max) => max,
+            None => {
+                let taken = reserve.by_principal.values().map(|taken| taken.bytes).sum();
+                self.account.used().saturating_sub(taken) + size / RESERVE_DIVISOR
+            }
+        };
+        if exists { end.saturating_add(size / OVERDRAFT_DIVISOR) } else { end }
     }
 }
 
 impl<K: CoordinatorKind> Coordinator<K> {
+    /// The size from which the reserve derives: the fixed budget, or else the share of the memory limit. It is `None`
+    /// if nothing is refused.
+    pub(super) fn budget_size(&self, settings: &BrokerConfig) -> Option<usize> {
+        let max = K::max_bytes(settings);
+        if max != self.budget.account.max() {
+            self.budget.account.set_max(max, K::SETTING);
+        }
+        max.or_else(|| settings.memory.bytes(K::BUDGET)).filter(|size| *size != usize::MAX)
+    }
+
+    /// The error for a request that does not fit. A fixed budget is the operator's policy, and no passing shortage.
+    pub(super) fn refusal(&self) -> ErrorCode {
+        match self.budget.account.max() {
+            Some(_) => ErrorCode::PolicyViolation,
+            None => K::SHORTAGE_ERROR,
+        }
+    }
+
+    /// The memory of the state machines: the last tick's measurement, plus what may have been added since.
+    pub fn account(&self) -> &Account {
+        &self.budget.account
+    }
+
+    /// Replaces estimates and old measurements, which would keep other budgets from borrowing.
+    pub fn tick_memory(&self, settings: &BrokerConfig, now: Now) {
+        let Some(size) = self.budget_size(settings) else { return };
+        let reserve = &mut *self.budget.reserve.lock();
+        let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < TICK_MEASUREMENT_MS;
+        if reserve.measured_bytes != self.budget.account.used()
+            || !reserve.measured_ms.is_some_and(is_recent)
+        {
+            self.measure(reserve, size, now);
+        }
+    }
+
+    /// Measures the state machines now, and returns the holders of their memory.
+    pub fn measure_holders(&self, settings: &BrokerConfig, now: Now) -> Holders {
+        let size = self.budget_size(settings).unwrap_or(0);
+        self.measure(&mut self.budget.reserve.lock(), size, now);
+        let mut families = Families::default();
+        for hosted in self.all() {
+            hosted.with_machine(|machine| families.extend(machine.sizes()));
+        }
+        families.into_holders()
+    }
+
     /// Whether a request fits the budget. The caller must not hold the lock of a state machine.
     ///
     /// The requests for share states have no principal, so each group counts as one.
@@ -160,31 +221,26 @@ impl<K: CoordinatorKind> Coordinator<K> {
         hosted: &HostedMachine<K>,
         principal: Option<&str>,
         (request, in_transaction): (&K::Request, bool),
-        limit: usize,
+        size: usize,
         now: Now,
     ) -> bool {
         let mut growth = None;
         hosted.with_machine(|machine| growth = machine.growth_by(request, in_transaction));
         let Some((key, bytes)) = growth else { return true };
-        let (budget, share) = (&self.budget, limit / PRINCIPAL_DIVISOR);
-        let needs_reserve = || budget.estimate.load(Relaxed) + bytes > unreserved(limit);
-        if needs_reserve() {
+        let (budget, share) = (&self.budget, size / PRINCIPAL_DIVISOR);
+        if budget.needs_reserve(bytes) {
             let mut reserve = budget.reserve.lock();
             // A share group's states are spread over all partitions.
             let exists = hosted.bytes_of(key) > 0
                 || principal.is_none() && self.all().iter().any(|one| one.bytes_of(key) > 0);
             let principal = principal.unwrap_or(key);
             let fits = |reserve: &Reserve| {
-                let (own_max, all_max) = if exists {
-                    let start = limit.max(budget.loaded.load(Relaxed));
-                    (share * EXISTING_PARTS, start.saturating_add(limit / OVERDRAFT_DIVISOR))
-                } else {
-                    (share, limit)
-                };
+                let own_max = if exists { share * EXISTING_PARTS } else { share };
                 let taken = reserve.by_principal.get(principal).map_or(0, |taken| taken.bytes);
-                taken + bytes <= own_max && budget.estimate.load(Relaxed) + bytes <= all_max
+                taken + bytes <= own_max
+                    && budget.account.used() + bytes <= budget.reserve_end(reserve, size, exists)
             };
-            let unmeasured = budget.estimate.load(Relaxed).saturating_sub(reserve.measured_bytes);
+            let unmeasured = budget.account.used().saturating_sub(reserve.measured_bytes);
             let age_ms = |at_ms: u64| now.monotonic_ms.saturating_sub(at_ms);
             let sender = (Box::from(principal), exists);
             let rejected_ms = reserve.rejected_ms.get(&sender);
@@ -195,9 +251,9 @@ impl<K: CoordinatorKind> Coordinator<K> {
                 .is_none_or(|at_ms| age_ms(at_ms) >= MEASUREMENT_AGE_MAX_MS)
                 || if fits(&reserve) { unmeasured > share } else { unmeasured > 0 && !is_paused };
             if must_measure {
-                self.measure(&mut reserve, limit, now);
+                self.measure(&mut reserve, size, now);
             }
-            if needs_reserve() {
+            if budget.needs_reserve(bytes) {
                 if !fits(&reserve) {
                     if must_measure {
                         reserve
@@ -205,29 +261,27 @@ impl<K: CoordinatorKind> Coordinator<K> {
                             .retain(|_, at_ms| age_ms(*at_ms) < MEASUREMENT_PAUSE_MS);
                         reserve.rejected_ms.insert(sender, now.monotonic_ms);
                     }
-                    if budget.rejections.fetch_add(1, Relaxed) == 0
-                        && let Some(event) = K::FIRST_REJECTION
-                    {
-                        hosted.events.record(event);
-                    }
+                    budget.account.refuse();
                     return false;
                 }
                 let taken = reserve.by_principal.entry(principal.into()).or_default();
                 taken.bytes += bytes;
-                let size = || hosted.bytes_of(key);
-                taken.sizes_before.entry((hosted.index(), key.into())).or_insert_with(size);
+                let before = || hosted.bytes_of(key);
+                taken.sizes_before.entry((hosted.index(), key.into())).or_insert_with(before);
             }
         }
         budget.add(bytes);
         true
     }
 
-    fn measure(&self, reserve: &mut Reserve, limit: usize, now: Now) {
-        let replaced = self.budget.estimate.load(Relaxed);
+    fn measure(&self, reserve: &mut Reserve, size: usize, now: Now) {
+        let replaced = self.budget.account.used();
         let bytes = self.all().iter().map(|hosted| hosted.memory_bytes()).sum();
         // Other threads may have added to the estimate meanwhile.
-        self.budget.estimate.fetch_add(bytes, Relaxed);
-        self.budget.estimate.fetch_sub(replaced, Relaxed);
+        self.budget.replace(replaced, bytes);
+        // The pool's room can end just before a large key, so a principal keeps its debt until there is plenty.
+        let plenty = if self.budget.account.max().is_some() { 0 } else { size / RESERVE_DIVISOR };
+        let is_in_reserve = self.budget.needs_reserve(plenty);
         self.budget.loaded.fetch_min(bytes, Relaxed);
         (reserve.measured_bytes, reserve.measured_ms) = (bytes, Some(now.monotonic_ms));
         reserve.by_principal.retain(|_, Taken { bytes: taken, sizes_before }| {
@@ -237,16 +291,8 @@ impl<K: CoordinatorKind> Coordinator<K> {
                 *taken += size.saturating_sub(*before);
                 size > 0
             });
-            bytes > unreserved(limit) && !sizes_before.is_empty()
+            is_in_reserve && !sizes_before.is_empty()
         });
-    }
-
-    fn usage(&self, name: &'static str, settings: &BrokerConfig, now: Now) -> Option<BudgetUsage> {
-        let budget_bytes = K::budget_bytes(settings)?;
-        let mut reserve = self.budget.reserve.lock();
-        self.measure(&mut reserve, budget_bytes, now);
-        let rejections = self.budget.rejections.load(Relaxed);
-        Some(BudgetUsage { name, budget_bytes, used_bytes: reserve.measured_bytes, rejections })
     }
 }
 
@@ -261,21 +307,20 @@ pub(super) fn must_postpone<K: Measured>(
     K::copies_state(request) && waiting.sum::<usize>() > limit / DEFERRED_DIVISOR
 }
 
-fn unreserved(limit: usize) -> usize {
-    limit - limit / RESERVE_DIVISOR
-}
-
 impl Measured for Groups {
+    const BUDGET: Budget = Budget::Groups;
+    const SETTING: &'static str = "group.coordinator.memory.bytes";
+
     fn coordinator(node: &Node) -> &Coordinator<Self> {
         &node.groups.coordinator
     }
 
-    fn budget_bytes(settings: &BrokerConfig) -> Option<usize> {
+    fn max_bytes(settings: &BrokerConfig) -> Option<usize> {
         settings.group_memory_bytes
     }
 
-    fn all_bytes(&self) -> usize {
-        self.memory_bytes()
+    fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        Self::sizes(self)
     }
 
     fn bytes_of(&self, key: &str) -> usize {
@@ -336,18 +381,19 @@ impl Measured for Groups {
 }
 
 impl Measured for Transactions {
-    const FIRST_REJECTION: Option<NodeEvent> = Some(NodeEvent::TransactionBudgetFull);
+    const BUDGET: Budget = Budget::Transactions;
+    const SETTING: &'static str = "transaction.coordinator.memory.bytes";
 
     fn coordinator(node: &Node) -> &Coordinator<Self> {
         &node.transactions.coordinator
     }
 
-    fn budget_bytes(settings: &BrokerConfig) -> Option<usize> {
+    fn max_bytes(settings: &BrokerConfig) -> Option<usize> {
         settings.transaction_memory_bytes
     }
 
-    fn all_bytes(&self) -> usize {
-        self.memory_bytes()
+    fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        Self::sizes(self)
     }
 
     fn bytes_of(&self, key: &str) -> usize {
@@ -360,16 +406,16 @@ impl Measured for Transactions {
 }
 
 impl Measured for ShareStates {
+    const BUDGET: Budget = Budget::ShareStates;
+    /// The group coordinator asks again later. A retriable error would keep the request in the sender's queue.
+    const SHORTAGE_ERROR: ErrorCode = ErrorCode::PolicyViolation;
+
     fn coordinator(node: &Node) -> &Coordinator<Self> {
         &node.shares.coordinator
     }
 
-    fn budget_bytes(settings: &BrokerConfig) -> Option<usize> {
-        settings.memory.bytes(Budget::ShareStates)
-    }
-
-    fn all_bytes(&self) -> usize {
-        self.memory_bytes()
+    fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        Self::sizes(self)
     }
 
     fn bytes_of(&self, key: &str) -> usize {

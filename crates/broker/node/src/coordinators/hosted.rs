@@ -181,12 +181,12 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         now: Now,
         out: &mut Outbox,
     ) -> Option<K::Response> {
-        let limit = K::budget_bytes(&node.view().settings);
+        let limit = K::coordinator(node).budget_size(&node.view().settings);
         if let Some(limit) = limit {
             let principal = sender.map(|sender| &*sender.principal);
             let request_of = (&request, transaction.is_some());
             if !K::coordinator(node).admit(self, principal, request_of, limit, now) {
-                return Some(K::refuse(&request, ErrorCode::PolicyViolation));
+                return Some(K::refuse(&request, K::coordinator(node).refusal()));
             }
         }
         let mut inner = self.inner.lock();
@@ -546,7 +546,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
 }
 
 fn shard_bytes<K: CoordinatorKind>(shard: &Shard<K>) -> usize {
-    shard.machine().all_bytes() + shard.pending_records().map(K::pending_bytes).sum::<usize>()
+    let stored: usize = shard.machine().sizes().map(|(_, bytes)| bytes).sum();
+    stored + shard.pending_records().map(K::pending_bytes).sum::<usize>()
 }
 
 /// Returns the responses whose records are committed up to `end`. Returns none while the log is not open. The log is

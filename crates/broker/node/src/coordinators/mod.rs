@@ -10,7 +10,6 @@ mod loading;
 mod oversized;
 mod placement;
 
-pub use budget::BudgetUsage;
 pub(crate) use hosted::{HostedMachine, TransactionContext};
 pub use oversized::OversizedWrite;
 pub use placement::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of};
@@ -83,12 +82,12 @@ pub(crate) struct Coordinator<K: CoordinatorKind> {
 }
 
 impl<K: CoordinatorKind> Coordinator<K> {
-    pub fn new(events: Arc<NodeEvents>) -> Self {
+    pub fn new(events: Arc<NodeEvents>, pool: &headwater_settings::Pool) -> Self {
         Self {
             hosted: ArcSwap::default(),
             events,
             mailbox: Arc::default(),
-            budget: MemoryBudget::default(),
+            budget: MemoryBudget::new(pool, K::BUDGET),
         }
     }
 

@@ -41,8 +41,11 @@ pub(crate) struct GroupSubsystem {
 }
 
 impl GroupSubsystem {
-    pub fn new(seed: u64, events: &Arc<NodeEvents>) -> Self {
-        Self { coordinator: Coordinator::new(Arc::clone(events)), member_ids: MemberIds::new(seed) }
+    pub fn new(seed: u64, events: &Arc<NodeEvents>, pool: &headwater_settings::Pool) -> Self {
+        Self {
+            coordinator: Coordinator::new(Arc::clone(events), pool),
+            member_ids: MemberIds::new(seed),
+        }
     }
 
     /// Loads and unloads groups after leader changes, and notifies them of changed topics and ACLs.

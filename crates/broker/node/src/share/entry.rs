@@ -445,7 +445,7 @@ impl Entry {
     /// Drops the entry. Waiting fetches open a new one if this broker still leads the partition.
     fn discard(&self, state: &mut State, shares: &Shares, out: &mut Outbox) {
         if !std::mem::replace(&mut state.is_dropped, true) {
-            shares.entries.write().remove(&self.key);
+            shares.remove(&self.key);
             state.queue.wake_all(out);
             state.writes.wake(u64::MAX, out);
         }

@@ -32,7 +32,7 @@ use crate::shell::Timer;
 use headwater_metadata::config::{BrokerConfig, ShareGroupConfig};
 use headwater_metadata::image::PartitionImage;
 use headwater_protocol::extension::share::ShareProgress;
-use headwater_settings::Budget;
+use headwater_settings::{Budget, Charge};
 use headwater_share::{ConnectionKey, SessionRequest, SessionStep, ShareKey};
 use headwater_types::{
     BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, TopicId, TopicPartition,
@@ -62,9 +62,10 @@ impl<'a> Env<'a> {
 }
 
 /// The share partitions that this broker leads, and the members' sessions.
-#[derive(Default)]
 pub(crate) struct Shares {
     entries: RwLock<BTreeMap<ShareKey, Arc<Entry>>>,
+    /// The memory of `entries`. Its lock is taken after theirs.
+    charge: Mutex<Charge>,
     sessions: Mutex<OpenSessions>,
     scheduled: Mutex<ScheduledWork>,
     stats: Mutex<ShareStats>,
@@ -81,6 +82,23 @@ struct ScheduledWork {
 }
 
 impl Shares {
+    pub fn new(pool: &headwater_settings::Pool) -> Self {
+        Self {
+            entries: RwLock::default(),
+            charge: pool.account(Budget::SharePartitions).charge(0).into(),
+            sessions: OpenSessions::new(pool).into(),
+            scheduled: Mutex::default(),
+            stats: Mutex::default(),
+        }
+    }
+
+    /// Forgets an entry, and returns its memory.
+    fn remove(&self, key: &ShareKey) {
+        let mut entries = self.entries.write();
+        entries.remove(key);
+        self.charge.lock().resize(entries.len() * SHARE_PARTITION_BYTES);
+    }
+
     /// Does the work that is due: timers, closed connections and dead letters.
     pub fn poll(&self, node: &Node, now: Now, out: &mut Outbox) {
         let mut scheduled = self.scheduled.lock();
@@ -206,11 +224,9 @@ impl Shares {
         let view = env.node.view();
         let (log, image) = led_partition(env.node.me(), &view, key.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let memory = view.settings.memory;
-        let limit =
-            memory.cap_count(Budget::SharePartitions, SHARE_PARTITION_BYTES, SHARE_PARTITIONS_MAX);
-        if entries.len() >= limit {
-            self.stats.lock().record_limit(&key, log.name(), limit, env.now);
+        let bytes = (entries.len() + 1) * SHARE_PARTITION_BYTES;
+        if entries.len() >= SHARE_PARTITIONS_MAX || self.charge.lock().try_resize(bytes).is_err() {
+            self.stats.lock().record_limit(&key, log.name(), entries.len(), env.now);
             return Err(ErrorCode::UnknownServerError);
         }
         let sibling = entries.range(first_key(&key.group, key.partition.topic)..).next();

@@ -2,7 +2,7 @@
 //! ended.
 
 use headwater_metadata::config::BrokerConfig;
-use headwater_settings::Budget;
+use headwater_settings::{Budget, Charge, Pool};
 use headwater_share::{ConnectionKey, SessionRequest, SessionStep, Sessions};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
@@ -25,22 +25,35 @@ impl Session {
 /// The group id and member id that own a share session.
 type Owner = (Arc<str>, Arc<str>);
 
-#[derive(Default)]
 pub(super) struct OpenSessions {
     sessions: Sessions,
+    charge: Charge,
     flags: BTreeMap<Owner, Session>,
     /// Sessions that were lost with their connection.
     pub evictions: u64,
 }
 
 impl OpenSessions {
+    pub fn new(pool: &Pool) -> Self {
+        let charge = pool.account(Budget::ShareSessions).charge(0);
+        Self { sessions: Sessions::default(), charge, flags: BTreeMap::new(), evictions: 0 }
+    }
+
     pub fn step(
         &mut self,
         request: &SessionRequest<'_>,
         settings: &BrokerConfig,
     ) -> Result<(SessionStep, Session), ErrorCode> {
-        self.sessions.bytes_max = settings.memory.bytes(Budget::ShareSessions);
-        let step = self.sessions.step(request, settings.group_share_max_share_sessions)?;
+        // One request may add at most the budget's share.
+        let wanted = settings.memory.bytes(Budget::ShareSessions);
+        let room = wanted.map(|wanted| self.charge.account().room_up_to(wanted));
+        self.sessions.bytes_max = room.map(|room| self.charge.bytes() + room);
+        let step = self.sessions.step(request, settings.group_share_max_share_sessions);
+        self.charge.resize(self.sessions.memory_bytes());
+        if room < wanted && matches!(step, Err(ErrorCode::ShareSessionLimitReached)) {
+            self.charge.account().refuse();
+        }
+        let step = step?;
         let owner = (Arc::clone(&step.group), Arc::clone(&step.member));
         if step.is_final {
             return Ok((step, self.end(&owner)));
@@ -53,6 +66,7 @@ impl OpenSessions {
 
     pub fn disconnect(&mut self, connection: ConnectionKey) -> Vec<Owner> {
         let closed = self.sessions.disconnect(connection);
+        self.charge.resize(self.sessions.memory_bytes());
         for owner in &closed {
             self.end(owner);
             self.evictions += 1;

@@ -23,10 +23,10 @@ pub(crate) struct ShareSubsystem {
 }
 
 impl ShareSubsystem {
-    pub fn new(events: &Arc<NodeEvents>) -> Self {
+    pub fn new(events: &Arc<NodeEvents>, pool: &headwater_settings::Pool) -> Self {
         Self {
-            partitions: Shares::default(),
-            coordinator: Coordinator::new(Arc::clone(events)),
+            partitions: Shares::new(pool),
+            coordinator: Coordinator::new(Arc::clone(events), pool),
             maintenance: StateMaintenance::default(),
             persister: Persister::default(),
             peers: SharePeers::default(),

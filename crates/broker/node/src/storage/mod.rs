@@ -62,6 +62,7 @@ impl StorageSubsystem {
         settings: &BrokerConfig,
         seed: u64,
         events: &Arc<NodeEvents>,
+        pool: &headwater_settings::Pool,
     ) -> Self {
         log_dirs.measure(settings);
         if let Some(bytes) = settings.memory.bytes(Budget::RecentBatches) {
@@ -71,7 +72,7 @@ impl StorageSubsystem {
         Self {
             full_log_dirs: Mutex::default(),
             producer_limit: Arc::default(),
-            producer_ceiling: ProducerCeiling::default(),
+            producer_ceiling: ProducerCeiling::new(pool),
             unsynced: UnsyncedTopics::new(log_dirs.all()),
             log_dirs,
             moves: Arc::new(Moves::new(seed, Arc::clone(events))),

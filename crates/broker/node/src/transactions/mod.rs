@@ -51,9 +51,9 @@ pub(crate) struct TransactionSubsystem {
 }
 
 impl TransactionSubsystem {
-    pub fn new(events: &Arc<NodeEvents>) -> Self {
+    pub fn new(events: &Arc<NodeEvents>, pool: &headwater_settings::Pool) -> Self {
         Self {
-            coordinator: Coordinator::new(Arc::clone(events)),
+            coordinator: Coordinator::new(Arc::clone(events), pool),
             verifications: Verifications::default(),
             markers: MarkerQueue::default(),
             blocked: BlockedPartitions::default(),

@@ -79,6 +79,11 @@ impl ShareStates {
         self.snapshots.iter().map(bytes_of).sum()
     }
 
+    /// The group and the estimated memory of each state.
+    pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.snapshots.iter().map(|state| (&*state.0.group, bytes_of(state)))
+    }
+
     /// The estimated memory of one group's states.
     pub fn group_bytes(&self, group: &str) -> usize {
         let partition = TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) };

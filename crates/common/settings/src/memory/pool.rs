@@ -16,7 +16,7 @@ const REPORT_PAUSE_MS: u64 = 60_000;
 /// [`Usage::holders`] has at most this many entries.
 const HOLDERS_MAX: usize = 5;
 /// The value of [`Counter::max`] without a fixed maximum.
-const NO_MAX: usize = usize::MAX;
+const NO_MAX: usize = usize::MAX - 1;
 
 /// Names, each with its bytes.
 pub type Holders = Vec<(String, usize)>;
@@ -171,11 +171,11 @@ impl Details {
 }
 
 impl Account {
-    /// Replaces the pool's decision by the value of a setting, or with `None` returns to it. The other accounts still
-    /// leave room for this one's bytes.
+    /// Replaces the pool's decision by the value of a setting, or with `None` returns to it. `usize::MAX` stands for
+    /// no limit. The other accounts still leave room for this one's bytes.
     pub fn set_max(&self, max_bytes: Option<usize>, setting: &str) {
         self.0.details.lock().setting = max_bytes.map(|_| setting.into());
-        self.0.max.store(max_bytes.map_or(NO_MAX, |max| max.min(NO_MAX - 1)), Relaxed);
+        self.0.max.store(max_bytes.unwrap_or(NO_MAX), Relaxed);
     }
 
     /// Sets the function that lists the holders, in any order. It must not own this account.
@@ -203,7 +203,10 @@ impl Account {
 
     /// Whether it can refuse anything.
     pub fn is_limited(&self) -> bool {
-        self.max().is_some() || self.0.pool.memory().limit().is_some()
+        match self.max() {
+            Some(max) => max != usize::MAX,
+            None => self.0.pool.memory().limit().is_some(),
+        }
     }
 
     /// How much it could grow now. This measures the process, so prefer [`has_room`](Self::has_room) for each request.
@@ -215,7 +218,8 @@ impl Account {
     /// The size to which it could grow now. It is `None` without a limit.
     pub fn ceiling(&self) -> Option<usize> {
         match self.max() {
-            None if self.is_limited() => Some(self.used().saturating_add(self.room())),
+            _ if !self.is_limited() => None,
+            None => Some(self.used().saturating_add(self.room())),
             max => max,
         }
     }
@@ -223,6 +227,11 @@ impl Account {
     /// Whether it could grow by `bytes` now. The answer counts as no refusal.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.if_room(bytes, |_| ())
+    }
+
+    /// How much of `wanted` it could grow by now.
+    pub fn room_up_to(&self, wanted: usize) -> usize {
+        if self.has_room(wanted) { wanted } else { self.room().min(wanted) }
     }
 
     /// Takes bytes that are already in use, and so cannot be refused.

@@ -14,10 +14,8 @@ use std::collections::BTreeMap;
 pub(super) const RACK_AWARE_SELECTOR: &str =
     "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// The memory of a replica in use, with its metadata.
-const REPLICA_BYTES: usize = 10 << 10;
-/// The memory of a producer id in one replica.
-const PRODUCER_ID_BYTES: usize = 400;
+/// By default, the controller gives a broker replicas for at most this percentage of its memory limit.
+const REPLICAS_PERCENT: usize = 40;
 /// A memory limit leaves at least this much for a request, so that a batch of the default size fits.
 const REQUEST_BYTES_MIN: usize = 2 << 20;
 /// It also leaves this much more than `message.max.bytes`.
@@ -49,7 +47,7 @@ typed_config! {
         message_max_bytes: i32 = "message.max.bytes";
         /// The maximum size of a Fetch response.
         fetch_max_bytes: i32 = "fetch.max.bytes", |from, name| {
-            let all = budget(from, "connections.memory.bytes", Budget::Connections, 1);
+            let all = maximum(from, "connections.memory.bytes").or(memory(from).bytes(Budget::Connections));
             let fitting = all.map_or(usize::MAX, |bytes| (bytes / FETCH_RESPONSES).max(FETCH_BYTES_MIN));
             if_set(from, name).unwrap_or_else(|| fitting.min(from.get(name)) as i32)
         };
@@ -143,17 +141,20 @@ typed_config! {
             if_set;
         /// -1 derives it from the size of the disk.
         log_dir_reserved_bytes: i64 = "log.dir.reserved.bytes";
-        max_producer_ids: u64 = "max.producer.ids",
-            |from, name| capped(from, name, Budget::ProducerIds, PRODUCER_ID_BYTES) as u64;
+        max_producer_ids: u64 = "max.producer.ids";
+        /// The same, or `None` if it is not set explicitly.
+        max_producer_ids_set: Option<usize> = "max.producer.ids", if_set;
         memory: Memory = "memory.limit.bytes", |from, _| memory(from);
-        max_replicas: Option<usize> = "max.replicas",
-            |from, name| budget(from, name, Budget::Replicas, REPLICA_BYTES);
-        group_memory_bytes: Option<usize> = "group.coordinator.memory.bytes",
-            |from, name| budget(from, name, Budget::Groups, 1);
-        transaction_memory_bytes: Option<usize> = "transaction.coordinator.memory.bytes",
-            |from, name| budget(from, name, Budget::Transactions, 1);
-        connection_memory_bytes: Option<usize> = "connections.memory.bytes",
-            |from, name| budget(from, name, Budget::Connections, 1);
+        /// `None` stands for no limit.
+        max_replicas: Option<usize> = "max.replicas", |from, name| match if_set::<i64>(from, name) {
+            Some(set) => set.try_into().ok(),
+            None => memory(from).limit().map(|limit| limit / 100 * REPLICAS_PERCENT / BrokerConfig::REPLICA_BYTES),
+        };
+        /// The fixed maxima of budgets. `None` lets a budget borrow from the pool, and `usize::MAX` is no limit.
+        max_replicas_set: Option<usize> = "max.replicas", maximum;
+        group_memory_bytes: Option<usize> = "group.coordinator.memory.bytes", maximum;
+        transaction_memory_bytes: Option<usize> = "transaction.coordinator.memory.bytes", maximum;
+        connection_memory_bytes: Option<usize> = "connections.memory.bytes", maximum;
         num_recovery_threads_per_data_dir: usize = "num.recovery.threads.per.data.dir";
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms";
         producer_id_expiration_check_interval_ms: u64 = "producer.id.expiration.check.interval.ms";
@@ -287,6 +288,9 @@ typed_config! {
 pub const LISTEN_BACKLOG: i32 = 1024;
 
 impl BrokerConfig {
+    /// The memory of a replica in use, with its metadata.
+    pub const REPLICA_BYTES: usize = 10 << 10;
+
     /// The settings in force on a broker with these layers.
     pub fn resolve(layers: Layers<'_>) -> BrokerConfig {
         Self::read(layers)
@@ -313,12 +317,9 @@ fn capped(layers: Layers<'_>, name: &str, budget: Budget, item_bytes: usize) -> 
     if_set(layers, name).unwrap_or_else(derived)
 }
 
-/// The value that is set, or else the number of items that fit their budget. `None` stands for no limit.
-fn budget(layers: Layers<'_>, name: &str, budget: Budget, item_bytes: usize) -> Option<usize> {
-    match if_set::<i64>(layers, name) {
-        Some(set) => set.try_into().ok(),
-        None => memory(layers).bytes(budget)?.checked_div(item_bytes),
-    }
+/// The maximum that is set. -1 becomes `usize::MAX`.
+fn maximum(layers: Layers<'_>, name: &str) -> Option<usize> {
+    if_set::<i64>(layers, name).map(|set| set.try_into().unwrap_or(usize::MAX))
 }
 
 fn list(layers: Layers<'_>, name: &str) -> Vec<String> {

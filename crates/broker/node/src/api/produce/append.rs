@@ -196,10 +196,15 @@ fn append_batch(
         false => one_batch(data.records, call.api_version)?,
     };
     if call.view.settings.memory.limit().is_some()
-        && !call.node.storage.producer_ceiling.admit(&call.view, &partition, batch.header())
+        && let Err(code) = call.node.storage.producer_ceiling.admit(
+            &call.view,
+            &partition,
+            batch.header(),
+            call.now,
+        )
     {
-        let message = "the broker has too many producer ids for its memory; reuse producers, or raise max.producer.ids";
-        return Err(ProduceRefusal::new(ErrorCode::PolicyViolation, message));
+        let message = "the broker has too many producer ids for its memory limit or max.producer.ids; reuse producers";
+        return Err(ProduceRefusal::new(code, message));
     }
     let min_in_sync = (produce.acks == Some(Acks::All)).then(|| partition.min_in_sync());
     let appended = if batch.header().attributes.is_transactional() {

@@ -90,3 +90,22 @@ fn under_a_memory_limit_a_crowded_replica_rejects_new_producers() {
     after(&mut broker, 10_000);
     assert_eq!(send(&mut broker, 0, Some((161, 0, 0))), OK);
 }
+
+#[test]
+fn a_new_producer_retries_in_order_until_the_pool_has_room() {
+    let settings = vec![("memory.limit.bytes", "67108864")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    create(&mut broker, "t", 1, &[]);
+    let send = |broker: &mut Broker, id, sequence| {
+        let batch = batch(broker, &["a"], Some((id, 0, sequence)));
+        outcomes(&broker.request(9, &produce_request(-1, vec![(0, batch)])))[0].1
+    };
+    let state = broker.node.memory().account(headwater_settings::Budget::Groups).charge(64 << 20);
+    let refused = (0..1_000).find(|id| send(&mut broker, *id, 0) != OK).expect("a shortage");
+    assert!(refused > 100, "the reserve holds {refused}");
+    assert_eq!(send(&mut broker, refused, 0), ErrorCode::RequestTimedOut);
+    drop(state);
+    after(&mut broker, 1_000);
+    let codes = [1, 0, 1].map(|sequence| send(&mut broker, refused, sequence));
+    assert_eq!(codes, [ErrorCode::RequestTimedOut, OK, OK]);
+}

@@ -348,6 +348,7 @@ fn a_wide_group_leaves_memory_for_another_and_gets_a_clear_error() {
     broker
         .request(2, &UpdateFeaturesRequest { feature_updates: vec![level], ..Default::default() });
     assert_eq!(find(&mut broker, 6, 0, "g"), OK);
+    let _rest = broker.node.memory().account(headwater_settings::Budget::Frames).charge(64 << 20);
     let mut reset = |group: &str, count: i32| {
         let partition = |partition_index| alter::AlterShareGroupOffsetsRequestPartition {
             partition_index,

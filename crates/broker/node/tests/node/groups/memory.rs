@@ -1,10 +1,12 @@
 //! Tests the memory budgets of the coordinators, and of automatic topic creation.
 
 use super::*;
+use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_node::NodeEvent;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use headwater_settings::Budget;
 
 const BUDGET_BYTES: usize = 400_000;
 
@@ -37,9 +39,9 @@ fn fill(broker: &mut Broker, principal: &str) -> usize {
 
 /// The used bytes and the rejections of a budget.
 fn usage(broker: &Broker, name: &str) -> (usize, u64) {
-    let all = broker.node.coordinator_memory(broker.now);
+    let all = broker.node.memory_usage(broker.now);
     let usage = all.iter().find(|usage| usage.name == name).expect("a budget");
-    (usage.used_bytes, usage.rejections)
+    (usage.used_bytes, usage.refusals)
 }
 
 #[test]
@@ -179,14 +181,63 @@ fn transactional_ids_count_by_their_length() {
     assert_eq!(codes[8..], [ErrorCode::None, ErrorCode::PolicyViolation]);
     assert_eq!(init(0), ErrorCode::None, "a known producer restarts");
     assert_eq!(usage(&broker, "transactions").1, 1);
-    let is_reported = |()| broker.node.take_events().contains(&NodeEvent::TransactionBudgetFull);
-    assert_eq!([(); 2].map(is_reported), [true, false]);
+    let reports = [(); 2].map(|()| {
+        broker.tick();
+        broker.node.take_events().into_iter().find_map(|event| match event {
+            NodeEvent::MemoryShortage(shortage) => Some(shortage.to_string()),
+            _ => None,
+        })
+    });
+    assert!(
+        matches!(&reports, [Some(text), None] if text.contains("transaction.coordinator.memory.bytes"))
+    );
 }
 
 #[test]
-fn without_a_limit_there_is_no_budget() {
-    let broker = coordinator();
-    assert_eq!(broker.node.coordinator_memory(broker.now), []);
+fn without_a_limit_no_budget_has_a_ceiling_and_the_holders_are_shown() {
+    let mut broker = coordinator();
+    for group in ["job-1", "job-2", "v2"] {
+        assert_eq!(commit_as(&mut broker, "a", group), ErrorCode::None);
+    }
+    let all = broker.node.memory_usage(broker.now);
+    assert!(all.iter().all(|usage| usage.ceiling_bytes.is_none()));
+    let groups = all.iter().find(|usage| usage.name == "groups").expect("a budget");
+    let names: Vec<_> = groups.holders.iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["job-*", "v2"]);
+}
+
+#[test]
+fn groups_borrow_from_the_pool_and_a_shortage_is_retriable() {
+    let mut settings = AT_ONCE.to_vec();
+    settings.push(("memory.limit.bytes", "67108864"));
+    let mut broker = coordinator_with(Options { settings, ..Options::default() });
+    let long = |number: usize| format!("{number}{}", "n".repeat(30_000));
+    let mut outcomes = (0..1_000).map(|number| commit_as(&mut broker, "a", &long(number)));
+    assert_eq!(
+        outcomes.find(|code| *code != ErrorCode::None),
+        Some(ErrorCode::CoordinatorLoadInProgress)
+    );
+    let share = broker.node.memory().memory().bytes(Budget::Groups).expect("a limit");
+    assert!((4 * share..8 * share).contains(&usage(&broker, "groups").0));
+    broker.advance_time(60_000);
+    broker.tick();
+    assert_eq!(commit_as(&mut broker, "a", &long(1_000)), ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(commit_as(&mut broker, "b", "other"), ErrorCode::None);
+}
+
+#[test]
+fn new_replicas_wait_while_other_state_fills_the_pool() {
+    let settings = vec![("memory.limit.bytes", "268435456")];
+    let broker = Broker::start_with(Options { settings, ..Options::default() });
+    let admit = |name: &str, partitions| {
+        let topics = vec![NewTopic { name: name.into(), partitions, ..NewTopic::default() }];
+        let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
+        broker.node.admit_replicas(&command).map_err(|error| error.code)
+    };
+    assert_eq!(admit("t", 8_000), Ok(()));
+    let _state = broker.node.memory().account(Budget::Groups).charge(200 << 20);
+    assert_eq!(admit("t", 8_000), Err(ErrorCode::ThrottlingQuotaExceeded));
+    assert_eq!([admit("t", 1_000), admit("__consumer_offsets", 8_000)], [Ok(()); 2]);
 }
 
 #[test]

@@ -1,0 +1,168 @@
+//! The broker's view of the memory pool: the replicas' account, the refusals, and who holds each budget.
+//!
+//! The other subsystems open their own accounts, and so does the shell.
+
+use crate::events::NodeEvent;
+use crate::node::{Node, View};
+use headwater_metadata::command::{Command, CommandError};
+use headwater_metadata::config::BrokerConfig;
+use headwater_settings::{Account, Budget, Charge, Holders, Pool, Usage};
+use headwater_types::{ErrorCode, Now};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+/// A holder's name is cut after this many characters.
+const NAME_CHARS_MAX: usize = 100;
+
+pub(crate) struct MemorySubsystem {
+    pool: Pool,
+    replicas: Account,
+    hosted_replicas: Mutex<Charge>,
+}
+
+impl MemorySubsystem {
+    pub fn new(pool: Pool, settings: &BrokerConfig) -> Self {
+        let replicas = pool.account(Budget::Replicas);
+        let max_bytes = settings.max_replicas_set;
+        let max_bytes = max_bytes.map(|count| count.saturating_mul(BrokerConfig::REPLICA_BYTES));
+        replicas.set_max(max_bytes, "max.replicas");
+        Self { hosted_replicas: replicas.charge(0).into(), replicas, pool }
+    }
+
+    /// Brings the counts up to date, and reports the refusals.
+    pub fn tick(&self, node: &Node, view: &View, now: Now) {
+        self.count_replicas(view);
+        node.groups.coordinator.tick_memory(&view.settings, now);
+        node.transactions.coordinator.tick_memory(&view.settings, now);
+        node.shares.coordinator.tick_memory(&view.settings, now);
+        for shortage in self.pool.tick(now.monotonic_ms) {
+            node.events().record(NodeEvent::MemoryShortage(shortage));
+        }
+    }
+
+    fn count_replicas(&self, view: &View) {
+        self.hosted_replicas.lock().resize(view.partitions.size() * BrokerConfig::REPLICA_BYTES);
+    }
+}
+
+impl Node {
+    /// The memory pool of the process, or of this broker if it is embedded.
+    pub fn memory(&self) -> &Pool {
+        &self.memory.pool
+    }
+
+    /// The state of each budget of the pool, measured now.
+    pub fn memory_usage(&self, now: Now) -> Vec<Usage> {
+        let view = self.view();
+        self.memory.count_replicas(&view);
+        let mut replicas = Families::default();
+        replicas.extend(
+            view.partitions.values().map(|one| (&**one.name(), BrokerConfig::REPLICA_BYTES)),
+        );
+        let mut holders = [
+            (Budget::Replicas, replicas.into_holders()),
+            (Budget::ProducerIds, self.storage.producer_ceiling.measure_holders(&view)),
+            (Budget::Groups, self.groups.coordinator.measure_holders(&view.settings, now)),
+            (
+                Budget::Transactions,
+                self.transactions.coordinator.measure_holders(&view.settings, now),
+            ),
+            (Budget::ShareStates, self.shares.coordinator.measure_holders(&view.settings, now)),
+        ];
+        let mut all = self.memory.pool.usage();
+        for usage in &mut all {
+            if let Some((_, found)) = holders.iter_mut().find(|(budget, _)| *budget == usage.budget)
+            {
+                usage.set_holders(std::mem::take(found));
+            }
+        }
+        all
+    }
+
+    /// Checks that the pool has room for this broker's part of the replicas that a command would create. The
+    /// controller knows only `max.replicas`, which assumes that other state leaves room for them.
+    ///
+    /// # Errors
+    /// The memory is short.
+    pub fn admit_replicas(&self, command: &Command) -> Result<(), CommandError> {
+        let (view, account) = (self.view(), &self.memory.replicas);
+        let (Some(max), None) = (view.settings.max_replicas, account.max()) else { return Ok(()) };
+        let count = new_replicas(&view, command).div_ceil(view.image.broker_count().max(1));
+        // Beyond the maximum, the controller gives the final answer.
+        if count == 0 || view.partitions.size().saturating_add(count) > max {
+            return Ok(());
+        }
+        self.memory.count_replicas(&view);
+        if account.has_room(count * BrokerConfig::REPLICA_BYTES) {
+            return Ok(());
+        }
+        Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, account.refuse().to_string()))
+    }
+}
+
+/// The replicas that a command would add to users' topics.
+fn new_replicas(view: &View, command: &Command) -> usize {
+    let (image, mut sum) = (&view.image, 0usize);
+    let given = |number: i32| usize::try_from(number).ok().filter(|number| *number > 0);
+    match command {
+        Command::CreateTopics(create) if !create.validate_only => {
+            for topic in &create.topics {
+                let is_internal = headwater_types::topics::INTERNAL_TOPICS.contains(&&*topic.name);
+                if is_internal || image.topic_named(&topic.name).is_some() {
+                    continue;
+                }
+                let partitions = given(topic.partitions).unwrap_or(topic.assignments.len().max(1));
+                let factor =
+                    given(topic.replication_factor.into()).unwrap_or(image.broker_count().min(3));
+                sum = sum.saturating_add(partitions.saturating_mul(factor));
+            }
+        }
+        Command::CreatePartitions(create) if !create.validate_only => {
+            for more in &create.topics {
+                let Some(topic) = image.topic_named(&more.name) else { continue };
+                let factor = topic.partitions().next().map_or(0, |(_, one)| one.replicas.len());
+                let added =
+                    given(more.count).unwrap_or(0).saturating_sub(topic.partitions().count());
+                sum = sum.saturating_add(added.saturating_mul(factor));
+            }
+        }
+        _ => {}
+    }
+    sum
+}
+
+/// Sums memory by names. Names that agree up to their first digit form a family, such as a job's transactional ids.
+#[derive(Default)]
+pub(crate) struct Families(BTreeMap<String, Family>);
+
+struct Family {
+    /// Its member's name, as long as it has only one.
+    only: Option<String>,
+    bytes: usize,
+}
+
+impl Families {
+    pub fn extend<'a>(&mut self, sizes: impl Iterator<Item = (&'a str, usize)>) {
+        for (name, bytes) in sizes {
+            let end = name.char_indices().nth(NAME_CHARS_MAX).map_or(name.len(), |(at, _)| at);
+            let name = name.get(..end).unwrap_or_default();
+            let prefix = name.split(|one: char| one.is_ascii_digit()).next().unwrap_or_default();
+            match self.0.get_mut(prefix) {
+                Some(family) => {
+                    family.only.take_if(|only| only != name);
+                    family.bytes += bytes;
+                }
+                None => {
+                    self.0.insert(prefix.to_owned(), Family { only: Some(name.to_owned()), bytes });
+                }
+            }
+        }
+    }
+
+    /// A family of several names is shown as its prefix and `*`.
+    pub fn into_holders(self) -> Holders {
+        let named =
+            |(prefix, Family { only, bytes })| (only.unwrap_or(format!("{prefix}*")), bytes);
+        self.0.into_iter().map(named).collect()
+    }
+}
