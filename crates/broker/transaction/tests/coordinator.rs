@@ -6,8 +6,9 @@
 use headwater_coordinator::{LogRecord, Output};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ReceivedBatch};
 use headwater_transaction::{
-    Answer, Change, ClusterView, Event, Loader, Markers, Notification, Partitions, Producer,
-    Protocol, Record, Request, Response, Settings, Shard, State, Transaction, Transactions,
+    Answer, Change, ClusterView, Deletion, Event, Loader, Markers, Notification, Partitions,
+    Producer, Protocol, Record, Request, Response, Settings, Shard, State, Transaction,
+    Transactions,
 };
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, ProducerId, Ticket, WorkerId};
 use proptest::prelude::*;
@@ -132,6 +133,17 @@ impl Harness {
             self.shard.handle(self.now, &self.world, ticket, Request::Change(ID.into(), change));
         self.carry_out(output);
         self.tickets
+    }
+
+    /// Requests the deletion of the id, and returns whether it is deletable.
+    fn delete(&mut self, idle_ms: i64, validate_only: bool) -> Result<bool, ErrorCode> {
+        let ticket = Ticket { worker: WorkerId(0), place: 0, generation: 0 };
+        let request = Request::Delete(ID.into(), Deletion { idle_ms, validate_only });
+        let output = self.shard.handle(self.now, &self.world, ticket, request);
+        self.carry_out(output);
+        self.commit();
+        let outcome = self.answers.remove(&0).unwrap().outcome;
+        outcome.map(|answer| matches!(answer, Answer::Deleted(it) if it.is_deletable))
     }
 
     fn answer(&mut self, ticket: u32) -> Option<Outcome> {
@@ -331,7 +343,7 @@ fn end_txn_in_the_second_protocol_responds_as_kafka_does() {
     );
     assert_eq!((harness.state().state, harness.markers.len()), (State::CompleteAbort, 0));
     assert_eq!(harness.request(end(producer, false, Second)), Ok(at(producer, 4)));
-    assert_eq!(harness.request(end(producer, true, Second)), Err(InvalidTxnState));
+    assert_eq!(harness.request(end(producer, true, Second)), Err(ProducerFenced));
     harness.request(add(at(producer, 4), 0, Second)).unwrap();
     assert_eq!(
         harness.request(end(producer, false, Second)),
@@ -488,6 +500,57 @@ fn an_idle_id_expires() {
     assert_eq!(describe(&mut harness), Ok(true));
     harness.advance_time(86_400_000);
     assert_eq!(describe(&mut harness), Err(ErrorCode::TransactionalIdNotFound));
+}
+
+/// KAFKA-20785.
+#[test]
+fn a_commit_after_the_timeout_is_fenced_and_an_abort_resumes_the_producer() {
+    let (mut harness, producer) = Harness::with_producer(Second, 3);
+    harness.request(add(producer, 0, Second)).unwrap();
+    harness.advance_time(60_000);
+    assert_eq!(harness.state().state, State::PrepareAbort);
+    assert_eq!(harness.request(end(producer, true, Second)), Err(ProducerFenced));
+    harness.finish();
+    assert_eq!(harness.request(end(producer, true, Second)), Err(ProducerFenced));
+    assert_eq!(harness.request(end(producer, false, Second)), Ok(at(producer, 4)));
+}
+
+#[test]
+fn only_an_idle_id_without_an_open_transaction_is_deleted() {
+    let (mut harness, producer) = Harness::with_producer(First, 0);
+    harness.request(add(producer, 0, First)).unwrap();
+    assert_eq!(harness.delete(0, false), Ok(false));
+    harness.request(end(producer, true, First)).unwrap();
+    assert_eq!(harness.delete(0, false), Ok(false), "its markers are missing");
+    harness.finish();
+    harness.advance_time(1_000);
+    assert_eq!(harness.delete(1_001, false), Ok(false));
+    assert_eq!(harness.delete(1_000, true), Ok(true));
+    assert_eq!(harness.delete(1_000, false), Ok(true));
+    harness.reload();
+    assert_eq!(harness.delete(0, false), Err(ErrorCode::TransactionalIdNotFound));
+    assert_eq!((harness.shard.machine().count(), harness.shard.machine().iter().count()), (0, 0));
+}
+
+#[test]
+fn a_fenced_producer_cannot_continue_with_a_deleted_id() {
+    let (mut harness, zombie) = Harness::with_producer(First, 0);
+    harness.request(init(None)).unwrap();
+    assert_eq!(harness.delete(0, false), Ok(true));
+    harness.reload();
+    harness.advance_time(6 * 86_400_000);
+    let unknown = Err(ErrorCode::InvalidProducerIdMapping);
+    for is_recreated in [false, true] {
+        if is_recreated {
+            assert_ne!(harness.request(init(None)).unwrap().id, zombie.id);
+        }
+        assert_eq!(harness.request(add(zombie, 0, First)), unknown);
+        assert_eq!(harness.request(end(zombie, true, First)), unknown);
+        assert_eq!(harness.request(init(Some(zombie))), Err(ProducerFenced));
+    }
+    let idle = harness.state().producer;
+    harness.advance_time(7 * 86_400_000);
+    assert!(harness.request(init(Some(idle))).is_ok(), "an expired id recovers, as in Kafka");
 }
 
 #[test]

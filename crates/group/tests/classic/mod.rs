@@ -4,7 +4,7 @@ mod admin;
 mod failures;
 mod members;
 mod noise;
-mod offsets;
+pub mod offsets;
 mod random;
 mod records;
 mod transactions;

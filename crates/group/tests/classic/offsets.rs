@@ -13,7 +13,7 @@ use headwater_protocol::messages::offset_delete::{
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use headwater_types::{ErrorCode, TopicId, Uuid};
+use headwater_types::{ErrorCode, PartitionIndex, TopicId, TopicPartition, Uuid};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
@@ -322,4 +322,94 @@ fn offset_delete_is_rejected_while_the_group_may_subscribe_to_the_topic() {
     coordinator.advance_time(10_000);
     assert_eq!(delete(&mut coordinator, "g"), (0, Some(0)));
     assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), -1);
+}
+
+#[test]
+fn a_commit_above_the_batch_size_gets_its_own_error() {
+    let mut coordinator = single_broker();
+    coordinator.append_error = Some(ErrorCode::MessageTooLarge);
+    let response = coordinator.request(committing("s", "", -1, 5));
+    assert_eq!(committed(response), ErrorCode::InvalidCommitOffsetSize, "KAFKA-21583");
+}
+
+/// A coordinator whose offsets stay while their records exist.
+fn following_log_starts() -> Coordinator {
+    let mut coordinator = single_broker();
+    coordinator.cluster.settings.offsets_follow_log_start = true;
+    coordinator.cluster.put_topic("orders", 2_500);
+    coordinator
+}
+
+fn report_start(coordinator: &mut Coordinator, start: i64) {
+    let topic = coordinator.cluster.id_of("orders");
+    let id = TopicPartition { topic, partition: PartitionIndex(0) };
+    coordinator.notify(Notification::LogStarts(vec![(id, start)]));
+}
+
+#[test]
+fn an_idle_offset_stays_until_the_log_start_is_beyond_it() {
+    let mut coordinator = following_log_starts();
+    coordinator.request(committing("s", "", -1, 5));
+    report_start(&mut coordinator, 6);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5, "it is young");
+    coordinator.advance_time(30 * DAY_MS);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5, "no recent report");
+    report_start(&mut coordinator, 5);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5);
+    report_start(&mut coordinator, 6);
+    assert!(list(&mut coordinator, &[], &[]).is_empty());
+}
+
+#[test]
+fn an_idle_offset_of_a_missing_or_recreated_topic_expires() {
+    for is_recreated in [false, true] {
+        let mut coordinator = following_log_starts();
+        let id = coordinator.cluster.id_of("orders");
+        coordinator.request(Api::OffsetCommit(commit_of("s", "", -1, 5, id, None)));
+        coordinator.cluster.delete_topic("orders");
+        if is_recreated {
+            coordinator.cluster.put_topic("orders", 1);
+        }
+        coordinator.advance_time(7 * DAY_MS + 600_000);
+        assert!(list(&mut coordinator, &[], &[]).is_empty());
+    }
+}
+
+#[test]
+fn a_retention_time_from_the_client_only_extends_the_default_retention() {
+    for (given_days, kept_days) in [(0, 7), (20, 20)] {
+        let mut coordinator = following_log_starts();
+        let mut request = commit_of("s", "", -1, 5, Uuid::ZERO, None);
+        request.retention_time_ms = i64::try_from(given_days * DAY_MS).unwrap();
+        coordinator.request_at(4, Api::OffsetCommit(request));
+        for (ms, offset) in [(kept_days * DAY_MS - 1, 5), (1, -1)] {
+            coordinator.advance_time(ms);
+            report_start(&mut coordinator, 6);
+            assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), offset);
+        }
+    }
+}
+
+#[test]
+fn an_eviction_deletes_only_groups_that_are_still_abandoned() {
+    let mut coordinator = following_log_starts();
+    commit_many(&mut coordinator, "large", 2_500);
+    commit_many(&mut coordinator, "returned", 2);
+    coordinator.advance_time(7 * DAY_MS);
+    assert_eq!(coordinator.abandoned().len(), 2);
+    commit_many(&mut coordinator, "returned", 1);
+    let evict = Notification::Evict(vec!["large".into(), "returned".into()]);
+
+    coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
+    coordinator.notify(evict.clone());
+    coordinator.advance_time(1_000);
+    assert_eq!(coordinator.refused, 1);
+
+    coordinator.append_error = None;
+    let before = coordinator.writes();
+    coordinator.notify(evict);
+    coordinator.advance_time(1_000);
+    assert_eq!(coordinator.written_after(before), [1_000, 1_000, 501]);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("large")))), -1);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("returned")))), 5);
 }

@@ -362,3 +362,23 @@ fn a_failover_keeps_the_group_and_restarts_the_sessions() {
     coordinator.advance_time(1);
     assert_eq!(coordinator.describe().members.len(), 1, "a new session for everybody");
 }
+
+#[test]
+fn a_group_with_an_old_commit_is_idle_only_from_when_its_last_member_left() {
+    const WEEK_MS: u32 = 7 * 86_400_000;
+    let mut coordinator = coordinator(&[("orders", 1)]);
+    coordinator.cluster.settings.offsets_follow_log_start = true;
+    coordinator.request(crate::classic::offsets::committing("group", "", -1, 5));
+    coordinator.advance_time(WEEK_MS.into());
+    assert_eq!(coordinator.abandoned().len(), 1);
+    coordinator.beat(joining("a", &["orders"]));
+    assert_eq!(coordinator.abandoned(), []);
+    coordinator.advance_time(1_000);
+    coordinator.beat(alive("a", -1));
+    assert_eq!(coordinator.abandoned(), []);
+    coordinator.fail_over(0);
+    coordinator.advance_time(u64::from(WEEK_MS) - 1);
+    assert_eq!(coordinator.abandoned(), []);
+    coordinator.advance_time(1);
+    assert_eq!(coordinator.abandoned(), [("group".to_owned(), WEEK_MS.into())]);
+}

@@ -7,6 +7,7 @@ use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_protocol::{
     AssignedTopicPartition, ConsumerProtocolAssignment,
 };
+use headwater_protocol::messages::describe_groups::DescribeGroupsRequest;
 use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use headwater_protocol::wire::Writer;
@@ -179,4 +180,30 @@ fn a_static_member_that_returns_with_the_classic_protocol_downgrades_its_group()
     let joined = coordinator.classic_join(request);
     assert_eq!((joined.error_code, joined.protocol_name.as_deref()), (0, Some("range")));
     assert_eq!(coordinator.describe().error_code, ErrorCode::GroupIdNotFound.code());
+}
+
+/// KAFKA-21719.
+#[test]
+fn a_member_may_sync_with_the_selected_protocol_after_an_upgrade() {
+    let mut coordinator = classic(MigrationPolicy::Upgrade);
+    let given = coordinator.classic_join(join("", &["a"], &Partitions::new()));
+    let mut only_range = join(&given.member_id, &["a"], &Partitions::new());
+    only_range.protocols.remove(0);
+    let second = coordinator.send(Api::JoinGroup(only_range));
+    let first = first_member(&mut coordinator, &given.member_id);
+    let joined = coordinator.classic_join(join(&first, &["a"], &Partitions::new()));
+    assert_eq!((joined.protocol_name.as_deref(), joined.generation_id), (Some("range"), 2));
+    assert!(coordinator.take_response(second).is_some());
+    coordinator.beat(joining("new", &["a"]));
+    let request = SyncGroupRequest { protocol_name: joined.protocol_name, ..sync(&first, 2) };
+    assert_eq!(coordinator.classic_sync(request), Err(ErrorCode::RebalanceInProgress));
+}
+
+/// The member of a classic group that is not `other`.
+fn first_member(coordinator: &mut Coordinator, other: &str) -> String {
+    let request = DescribeGroupsRequest { groups: vec!["group".into()], ..Default::default() };
+    let Response::DescribeGroups(it) = coordinator.request(Api::DescribeGroups(request)) else {
+        panic!()
+    };
+    it.groups[0].members.iter().find(|it| &*it.member_id != other).unwrap().member_id.to_string()
 }

@@ -100,6 +100,8 @@ pub struct Coordinator {
     now_ms: u64,
     /// The appended records. The records of one coordinator step (a request, notification or timer) form one batch.
     log: Vec<Vec<LogRecord>>,
+    /// When this harness appended a batch, by its index.
+    written_ms: BTreeMap<usize, i64>,
     /// How many batches are committed.
     committed: usize,
     /// Whether appends commit at once, as on a single broker.
@@ -127,6 +129,7 @@ impl Coordinator {
             cluster,
             now_ms: 0,
             log: Vec::new(),
+            written_ms: BTreeMap::new(),
             committed: 0,
             answers: BTreeMap::new(),
             waiting: BTreeSet::new(),
@@ -219,6 +222,12 @@ impl Coordinator {
         format!("{:?}", self.shard.machine()).contains(text)
     }
 
+    /// The abandoned groups, each with its idle time.
+    pub fn abandoned(&self) -> Vec<(String, i64)> {
+        let groups = self.shard.machine().abandoned(self.now(), &self.cluster.settings);
+        groups.map(|group| (group.id.to_string(), group.idle_ms)).collect()
+    }
+
     /// Notifies the coordinator that topics have changed.
     pub fn topics_changed(&mut self) {
         self.notify(Notification::TopicsChanged);
@@ -249,6 +258,7 @@ impl Coordinator {
                 self.shard.append_failed(self.now(), &self.cluster, error)
             }
             None => {
+                self.written_ms.insert(self.log.len(), self.now().wall_ms);
                 self.log.push(output.records);
                 self.shard.appended(self.end_of(self.log.len()))
             }
@@ -321,12 +331,13 @@ impl Coordinator {
 
     fn batches(&self) -> Vec<ValidBatch> {
         let mut base = 0;
-        let batch = |records: &Vec<LogRecord>| {
-            let batch = to_batch(records, base);
+        let batch = |(index, records): (usize, &Vec<LogRecord>)| {
+            let batch =
+                to_batch_at(records, base, self.written_ms.get(&index).copied().unwrap_or(0));
             base += i64::try_from(records.len()).unwrap();
             batch
         };
-        self.log.iter().map(batch).collect()
+        self.log.iter().enumerate().map(batch).collect()
     }
 
     /// The decoded records of the last batch in the log.
@@ -349,11 +360,15 @@ impl Coordinator {
 
 /// Builds a log batch with the base offset `base`.
 pub fn to_batch(records: &[LogRecord], base: i64) -> ValidBatch {
+    to_batch_at(records, base, 0)
+}
+
+fn to_batch_at(records: &[LogRecord], base: i64, timestamp: i64) -> ValidBatch {
     let options = BatchOptions { base_offset: Offset(base), ..Default::default() };
     let mut builder = BatchBuilder::new(options);
     for record in records {
         let (key, value) = (Some(&record.key[..]), record.value.as_deref());
-        builder.push(NewRecord { key, value, ..Default::default() }).unwrap();
+        builder.push(NewRecord { timestamp, key, value, ..Default::default() }).unwrap();
     }
     builder.finish().unwrap()
 }

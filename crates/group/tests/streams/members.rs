@@ -189,3 +189,23 @@ fn invalid_heartbeats_are_rejected() {
     group.cluster.settings.streams.is_enabled = false;
     assert_eq!(group.streams_refusal(alive("a", epoch)), ErrorCode::UnsupportedVersion);
 }
+
+#[test]
+fn a_group_with_an_old_commit_is_idle_only_from_when_its_last_member_left() {
+    const WEEK_MS: u32 = 7 * 86_400_000;
+    let mut coordinator = coordinator(&[("orders", 1), ("in", 1), ("store", 1)]);
+    coordinator.cluster.settings.offsets_follow_log_start = true;
+    coordinator.request(crate::classic::offsets::committing("app", "", -1, 5));
+    coordinator.advance_time(WEEK_MS.into());
+    assert_eq!(coordinator.abandoned().len(), 1);
+    coordinator.streams_beat(joining("a"));
+    assert_eq!(coordinator.abandoned(), []);
+    coordinator.advance_time(1_000);
+    coordinator.streams_beat(alive("a", -1));
+    assert_eq!(coordinator.abandoned(), []);
+    coordinator.fail_over(0);
+    coordinator.advance_time(u64::from(WEEK_MS) - 1);
+    assert_eq!(coordinator.abandoned(), []);
+    coordinator.advance_time(1);
+    assert_eq!(coordinator.abandoned(), [("app".to_owned(), WEEK_MS.into())]);
+}
