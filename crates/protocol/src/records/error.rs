@@ -127,7 +127,10 @@ impl BatchError {
                 ErrorCode::InvalidRecord
             }
             Self::Length { .. } => ErrorCode::CorruptMessage,
-            Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
+            Self::TooLarge { .. }
+            | Self::Compression { source: CompressionError::TooLarge { .. }, .. } => {
+                ErrorCode::MessageTooLarge
+            }
             Self::LogAppendTime => ErrorCode::InvalidTimestamp,
             // Kafka returns the same error when a codec fails.
             Self::Codec(_) | Self::Compression { .. } => ErrorCode::UnknownServerError,

@@ -250,6 +250,11 @@ mod tests {
             for horizon in [None, Some(5_000_000_000)] {
                 let left = batch.retained(&records, &kept, horizon).unwrap();
                 assert_eq!(contents(&left), [(11, 1001, 1), (13, 1003, 3)], "{codec} {horizon:?}");
+                let mut times = Vec::new();
+                left.for_each_time(1 << 20, |offset, time| times.push((offset.0, time))).unwrap();
+                assert_eq!(times, [(11, 1001), (13, 1003)], "{codec} {horizon:?}");
+                let bytes = left.records(1 << 20).unwrap().bytes().len();
+                assert_eq!(left.records_bytes(1 << 20), Ok(bytes), "{codec} {horizon:?}");
                 let (before, after) = (batch.header(), left.header());
                 assert_eq!(after.last_sequence(), before.last_sequence());
                 assert_eq!((after.base_offset, after.last_offset()), (Offset(10), Offset(14)));

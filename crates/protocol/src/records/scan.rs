@@ -1,10 +1,11 @@
 //! Checks the records of a batch in one streaming pass: their count, offsets, timestamps and keys.
 //!
 //! Nothing is copied or kept. Uncompressed records are read in place, and compressed ones piece by piece as they are
-//! decompressed, so a batch of any size needs memory for only one piece. Use [`RecordViews`](super::RecordViews) to
-//! read keys and values.
+//! decompressed, so a batch of any size needs memory for only one piece and the codec's
+//! [window](ValidBatch::window_bytes). Use [`RecordViews`](super::RecordViews) to read keys and values.
 
 mod schema_ids;
+mod stored;
 
 use super::parse::{Fields, Source, read_fields, read_header, read_length, read_record};
 use super::unpack::Unpacked;

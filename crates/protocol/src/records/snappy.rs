@@ -43,6 +43,17 @@ pub(super) fn decompress(input: &[u8], limit_bytes: usize) -> Result<Bytes, Comp
     Ok(Bytes::from(output))
 }
 
+/// The decompressed size of the largest block before the first malformed one.
+pub(super) fn window_bytes(input: &[u8]) -> usize {
+    let (mut blocks, mut largest) = (Blocks::new(input), 0);
+    while let Ok(Some(block)) = blocks.next_block()
+        && let Ok(bytes) = unpacked_bytes(block, usize::MAX)
+    {
+        largest = bytes.max(largest);
+    }
+    largest
+}
+
 /// Iterates over the blocks of raw or framed input.
 pub(super) struct Blocks<'a> {
     rest: &'a [u8],
@@ -136,6 +147,8 @@ mod tests {
 
         let raw = Encoder::new().compress_vec(&text).unwrap();
         assert_eq!(decompress(&raw, text.len()).unwrap(), text);
+
+        assert_eq!((window_bytes(&framed), window_bytes(&raw)), (BLOCK_BYTES, text.len()));
 
         let twice = [framed.as_ref(), framed.as_ref()].concat();
         assert_eq!(decompress(&twice, 2 * text.len()).unwrap().len(), 2 * text.len());

@@ -67,7 +67,7 @@ fn with_decompressor<T>(
 }
 
 pub(super) fn decompress(input: &[u8], limit_bytes: usize) -> Result<Bytes, CompressionError> {
-    let possible = output_bytes_max(input).ok_or_else(|| damaged("no frame of Zstandard"))?;
+    let possible = measure(input).ok_or_else(|| damaged("no frame of Zstandard"))?.output_bytes;
     let room = possible.min(limit_bytes);
     match with_decompressor(|decompressor| decompressor.decompress(input, room)) {
         Ok(mut output) => {
@@ -100,25 +100,41 @@ pub(super) fn unpack<T>(
     Ok(done)
 }
 
-/// An upper bound of the decompressed size of all frames, from their block headers; `None` if a frame is malformed.
-fn output_bytes_max(mut input: &[u8]) -> Option<usize> {
-    let mut bytes = 0usize;
+/// The most memory that a streaming decompressor fills for `input`. The decompressor rejects a malformed frame only
+/// when it gets there, so such input counts as the largest window.
+pub(super) fn window_bytes(input: &[u8]) -> usize {
+    measure(input).map_or(1 << WINDOW_LOG_MAX, |sizes| sizes.window_bytes)
+}
+
+/// Upper bounds, from the headers of frames and blocks.
+#[derive(Default)]
+struct Sizes {
+    output_bytes: usize,
+    /// The part of the largest window that its frame can fill.
+    window_bytes: usize,
+}
+
+/// Measures all frames; `None` if one is malformed.
+fn measure(mut input: &[u8]) -> Option<Sizes> {
+    let mut all = Sizes::default();
     while !input.is_empty() {
         let magic = input.try_get_u32_le().ok()?;
         if magic & 0xffff_fff0 == SKIPPABLE_MAGIC {
             let size = usize::try_from(input.try_get_u32_le().ok()?).ok()?;
             input = input.get(size..)?;
         } else if magic == FRAME_MAGIC {
-            bytes = bytes.saturating_add(frame_bytes_max(&mut input)?);
+            let frame = measure_frame(&mut input)?;
+            all.output_bytes = all.output_bytes.saturating_add(frame.output_bytes);
+            all.window_bytes = all.window_bytes.max(frame.window_bytes);
         } else {
             return None;
         }
     }
-    Some(bytes)
+    Some(all)
 }
 
-/// Consumes a frame after its magic number, and returns an upper bound of its decompressed size.
-fn frame_bytes_max(input: &mut &[u8]) -> Option<usize> {
+/// Consumes a frame after its magic number.
+fn measure_frame(input: &mut &[u8]) -> Option<Sizes> {
     let descriptor = input.try_get_u8().ok()?;
     let single_segment = descriptor & 0x20 != 0;
     let has_checksum = descriptor & 0x04 != 0;
@@ -130,11 +146,15 @@ fn frame_bytes_max(input: &mut &[u8]) -> Option<usize> {
         0 => usize::from(single_segment),
         other => 1 << other,
     };
+    // The window of a single segment is its whole content.
+    let mut window_bytes = usize::MAX;
     if !single_segment {
-        let window_log = 10 + (input.try_get_u8().ok()? >> 3);
+        let window = input.try_get_u8().ok()?;
+        let window_log = 10 + (window >> 3);
         if window_log > WINDOW_LOG_MAX {
             return None;
         }
+        window_bytes = (8 + usize::from(window & 7)) << (window_log - 3);
     }
     *input = input.get(dictionary_bytes..)?;
     let claimed = match size_bytes {
@@ -163,7 +183,8 @@ fn frame_bytes_max(input: &mut &[u8]) -> Option<usize> {
     if has_checksum {
         *input = input.get(4..)?;
     }
-    Some(bytes.min(usize::try_from(claimed).unwrap_or(usize::MAX)))
+    let output_bytes = bytes.min(usize::try_from(claimed).unwrap_or(usize::MAX));
+    Some(Sizes { output_bytes, window_bytes: window_bytes.min(output_bytes) })
 }
 
 #[cfg(test)]
@@ -187,6 +208,21 @@ mod tests {
             decompress(&packed, limit_bytes),
             Err(CompressionError::TooLarge { limit_bytes })
         );
+    }
+
+    #[test]
+    fn a_window_counts_as_far_as_its_frame_fills_it() {
+        let frame = |window_log, bytes| {
+            let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 1).unwrap();
+            encoder.window_log(window_log).unwrap();
+            encoder.write_all(&vec![0; bytes]).unwrap();
+            encoder.finish().unwrap()
+        };
+        let (narrow, wide) = (frame(20, 8 << 20), frame(27, 8 << 20));
+        assert_eq!(window_bytes(&narrow), 1 << 20);
+        assert!((8 << 20..9 << 20).contains(&window_bytes(&wide)));
+        assert_eq!(window_bytes(&[narrow, wide.clone()].concat()), window_bytes(&wide));
+        assert_eq!(window_bytes(&wide[..wide.len() - 1]), 128 << 20);
     }
 
     #[test]
