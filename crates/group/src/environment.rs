@@ -1,12 +1,17 @@
 //! The cluster metadata and the settings that a group coordinator needs.
 
 use headwater_protocol::wire::Str;
-use headwater_types::TopicId;
+use headwater_types::{Now, TopicId};
 
 /// The coordinator's read-only view of cluster metadata and settings.
 pub trait ClusterView {
     /// The broker's settings.
     fn settings(&self) -> &Settings;
+
+    /// The time by which a stamp expires if it lasts for `period_ms`. A broker leaves out the jumps of its clock.
+    fn expiry_ms(&self, now: Now, _period_ms: i64) -> i64 {
+        now.wall_ms
+    }
 
     /// The overrides for one group (config resources of type GROUP).
     fn group_settings(&self, group: &str) -> GroupSettings;

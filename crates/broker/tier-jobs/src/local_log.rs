@@ -9,7 +9,7 @@ use headwater_tier::{
     Error, ErrorKind, LocalLog, LocalState, Manifest, ORIGIN_CONFIG, RETENTION_CONFIG,
     TOPIC_ID_CONFIG, UploadSource,
 };
-use headwater_types::{EndOffset, Offset, TopicPartition};
+use headwater_types::{EndOffset, Now, Offset, TopicPartition};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
@@ -19,10 +19,19 @@ pub(super) struct NodeLog<'a> {
     pub tier: &'a Tier,
     pub key: TopicPartition,
     pub lead: &'a TierLeadership,
+    /// The time of the step.
+    pub now: Now,
     pub may_upload: bool,
 }
 
 impl NodeLog<'_> {
+    /// A retention time, plus the jumps of the clock that do not count as age.
+    fn extended_ms(&self, retention_ms: u64) -> u64 {
+        let expiry_ms =
+            self.tier.with_node(|shared| shared.node.clock().expiry_ms(self.now, retention_ms));
+        retention_ms.saturating_add(self.now.wall_ms.abs_diff(expiry_ms.unwrap_or(0)))
+    }
+
     fn with_partition<T>(
         &self,
         work: impl FnOnce(&Partition, &Image) -> Result<T, Error>,
@@ -49,6 +58,7 @@ impl LocalLog for NodeLog<'_> {
                 configs.map(|(name, text)| (name.to_string(), text.to_string())).collect();
             local.configs.insert(TOPIC_ID_CONFIG.to_owned(), topic.id.to_string());
             local.configs.insert(RETENTION_CONFIG.to_owned(), local.retention.to_config());
+            local.retention.ms = local.retention.ms.map(|ms| self.extended_ms(ms));
             // The positions of sinks keep the first cluster's id through any number of restores.
             let origin =
                 image.mirror_topic_by_id(topic.id).filter(|it| it.mirror == RESTORE_ORIGIN);

@@ -169,9 +169,11 @@ impl Tier {
                 check,
             )
         };
-        let now_ms = self.runtime.now().wall_ms;
-        let mut step = |log: &dyn LocalLog| uploader.step(&store, log, access, now_ms, &mut pace);
-        let log = NodeLog { tier: self, key, lead, may_upload: running.kind == StepKind::Upload };
+        let now = self.runtime.now();
+        let mut step =
+            |log: &dyn LocalLog| uploader.step(&store, log, access, now.wall_ms, &mut pace);
+        let log =
+            NodeLog { tier: self, key, lead, now, may_upload: running.kind == StepKind::Upload };
         if log.may_upload && has_pending && self.runtime.has_threads() {
             with_low_priority(&log, step)
         } else {

@@ -2,7 +2,7 @@
 
 use crate::{Partitions, Producer, Protocol};
 use headwater_protocol::wire::Str;
-use headwater_types::ProducerId;
+use headwater_types::{Now, ProducerId};
 
 /// The coordinator's interface to its broker.
 pub trait ClusterView {
@@ -11,6 +11,11 @@ pub trait ClusterView {
 
     /// Allocates an unused producer id. Returns `None` if the broker has none reserved.
     fn draw_producer_id(&self) -> Option<ProducerId>;
+
+    /// The time by which a stamp expires if it lasts for `period_ms`. A broker leaves out the jumps of its clock.
+    fn expiry_ms(&self, now: Now, _period_ms: i64) -> i64 {
+        now.wall_ms
+    }
 }
 
 /// The settings of a coordinator. All times are in ms.

@@ -219,8 +219,9 @@ impl Transactions {
                     // Clamp the elapsed time, because the wall clock may have jumped, or the start time may come from
                     // another broker's clock.
                     let timeout_ms = i64::from(transaction.timeout_ms).max(0);
+                    let now_ms = cluster.expiry_ms(now, timeout_ms);
                     let passed_ms =
-                        now.wall_ms.saturating_sub(transaction.started_ms).clamp(0, timeout_ms);
+                        now_ms.saturating_sub(transaction.started_ms).clamp(0, timeout_ms);
                     now.deadline_after(timeout_ms - passed_ms + 1)
                 });
                 let due_ms = earliest_ms.max(*deadline_ms);
@@ -262,11 +263,12 @@ impl Transactions {
     /// Runs one bounded step of the scan that deletes expired transactional ids.
     fn expire(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
+        let now_ms = turn.world.expiry_ms(turn.now, settings.expiration_ms);
         let behind = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
         let (mut expired, mut bytes) = (Vec::new(), 0);
         let rest = self.by_id.range::<Str, _>((behind, Bound::Unbounded));
         for (count, (id, current)) in (1..).zip(rest) {
-            let idle_ms = turn.now.wall_ms.saturating_sub(current.updated_ms);
+            let idle_ms = now_ms.saturating_sub(current.updated_ms);
             if !current.state.is_open() && idle_ms >= settings.expiration_ms {
                 bytes += id.len();
                 expired.push(id.clone());

@@ -35,7 +35,8 @@ impl Groups {
     /// Deletes one batch of a group's offsets if it is abandoned, and the group with the last batch.
     pub(crate) fn evict(&mut self, turn: &mut Turn<'_>, group_id: Str) {
         let Some(group) = self.groups.get(&group_id) else { return };
-        let Some(idle_ms) = group.abandoned_for_ms(turn.now, turn.world.settings()) else { return };
+        let now = super::expiry::expiry_time(turn.now, turn.world);
+        let Some(idle_ms) = group.abandoned_for_ms(now, turn.world.settings()) else { return };
         let pending = PendingOffsets::of(turn, |id| id == &*group_id);
         if pending.partitions(&group_id).next().is_some() {
             return;

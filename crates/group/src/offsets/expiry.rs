@@ -20,6 +20,11 @@ pub(super) const PAUSE_MS: i64 = 10;
 /// appends.
 const DELETED_TOPICS_PAUSE_MS: i64 = 100;
 
+/// `now`, with the wall time by which offsets expire. It is no stamp.
+pub(super) fn expiry_time(now: Now, cluster: &dyn ClusterView) -> Now {
+    Now { wall_ms: cluster.expiry_ms(now, cluster.settings().offsets_retention_ms), ..now }
+}
+
 impl Groups {
     /// Sets the timer for the next expiry scan.
     pub(crate) fn schedule_expiry(&mut self, now: Now, delay_ms: i64) {
@@ -28,12 +33,12 @@ impl Groups {
 
     /// Removes expired offsets, one batch at a time.
     pub(crate) fn expire_offsets(&mut self, turn: &mut Turn<'_>) {
-        let settings = turn.world.settings();
+        let (settings, now) = (turn.world.settings(), expiry_time(turn.now, turn.world));
         let (mut batch, pending) = (TombstoneBatch::default(), PendingOffsets::of(turn, |_| true));
         let from = self.expiry_cursor.take().unwrap_or(Bound::Unbounded);
         for (group_id, group) in self.groups.range::<Str, _>((from.as_ref(), Bound::Unbounded)) {
             let is_expired = |topic: &Str, partition, offset: &CommittedOffset| {
-                group.is_idle(topic, offset, turn.now, settings)
+                group.is_idle(topic, offset, now, settings)
                     && (!settings.offsets_follow_log_start
                         || self.is_record_gone(turn.world, topic, partition, offset))
             };
@@ -73,7 +78,7 @@ impl Groups {
     /// The idle offsets, which expire once [`Notification::LogStarts`](crate::Notification::LogStarts) reports a start
     /// beyond them.
     pub fn idle_offsets(&self, now: Now, cluster: &dyn ClusterView) -> Vec<(TopicPartition, i64)> {
-        let mut idle = Vec::new();
+        let (now, mut idle) = (expiry_time(now, cluster), Vec::new());
         for group in self.groups.values() {
             for (topic, partition, offset) in group.offsets.iter() {
                 if group.is_idle(topic, offset, now, cluster.settings())

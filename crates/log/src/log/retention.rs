@@ -135,11 +135,24 @@ impl Log {
     /// # Errors
     /// When a file cannot be removed.
     pub fn tidy_up(&mut self, now_ms: i64, high_watermark: EndOffset) -> Result<(), ChangeError> {
+        self.tidy_up_and_expire_by(now_ms, now_ms, high_watermark)
+    }
+
+    /// Like [`tidy_up`](Self::tidy_up), but producers expire by the earlier time `expiry_ms`.
+    ///
+    /// # Errors
+    /// When a file cannot be removed.
+    pub fn tidy_up_and_expire_by(
+        &mut self,
+        now_ms: i64,
+        expiry_ms: i64,
+        high_watermark: EndOffset,
+    ) -> Result<(), ChangeError> {
         if let Some(failure) = &self.failure {
             return Err(ChangeError::Offline(failure.clone()));
         }
         self.producers.forget_committed(high_watermark);
-        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.producers.expire(expiry_ms, self.config.producer_id_expiration_ms);
         self.unlink_removed(now_ms)?;
         self.release_if_idle(now_ms);
         Ok(())

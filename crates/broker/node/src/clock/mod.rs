@@ -98,7 +98,7 @@ impl SteadyClock {
     /// period that may not have been real time. It is 0 until the broker has compared its clock with the others'.
     ///
     /// Never store the result as a stamp.
-    pub fn expiry_ms(&self, now: Now, period_ms: i64) -> i64 {
+    pub fn expiry_ms(&self, now: Now, period_ms: u64) -> i64 {
         match &*self.state.lock() {
             Some(state) => state.keeper.expiry_ms(now, period_ms),
             None => now.wall_ms,

@@ -142,7 +142,8 @@ impl Timekeeper {
         }
         (self.has_compared, self.silent_since_ms, self.stepped) = (true, now_ms, None);
         let (own_ms, steady_ms) = (self.system_offset_ms, self.steady_offset_ms);
-        let (standing, target_ms) = match majority(own_ms, &round.clocks) {
+        let systems = round.clocks.iter().map(|peer| peer.system_offset_ms);
+        let (standing, target_ms) = match majority(own_ms, systems) {
             Some(agreed_ms) if agreed_ms == own_ms => (Standing::Agreed, own_ms),
             // Do not step for the error of each measurement.
             Some(agreed_ms) if agree(agreed_ms, steady_ms) => (Standing::Outvoted, steady_ms),
@@ -153,7 +154,10 @@ impl Timekeeper {
                 };
                 // After a jump, the other clocks tell whether it was a correction.
                 let is_nearer = distance_ms(own_ms) <= distance_ms(steady_ms);
-                let target_ms = if is_nearer { own_ms } else { steady_ms };
+                let mut target_ms = if is_nearer { own_ms } else { steady_ms };
+                // Do not stay behind a time that most brokers still keep, because clients' timestamps would be refused.
+                let kept = round.clocks.iter().map(|peer| peer.steady_offset_ms);
+                target_ms = majority(target_ms, kept).map_or(target_ms, |ms| ms.max(target_ms));
                 let offsets = round.clocks.iter().map(|peer| (peer.broker, peer.steady_offset_ms));
                 let differing = offsets.filter(|(_, offset_ms)| !agree(*offset_ms, target_ms));
                 (Standing::Split(differing.min_by_key(|(_, offset_ms)| *offset_ms)), target_ms)
@@ -185,13 +189,13 @@ impl Timekeeper {
             && self.lagging_offset_ms.is_none()
     }
 
-    pub fn expiry_ms(&self, now: Now, period_ms: i64) -> i64 {
+    pub fn expiry_ms(&self, now: Now, period_ms: u64) -> i64 {
         if !self.has_compared {
             return 0;
         }
         // The caller's time may be from before a step back, which has undone its gap.
         let steady_ms = self.steady_ms(now.monotonic_ms).saturating_add_unsigned(2 * JUMP_MS);
-        let gaps_ms = self.gaps.total_ms(period_ms.unsigned_abs(), now.monotonic_ms);
+        let gaps_ms = self.gaps.total_ms(period_ms, now.monotonic_ms);
         now.wall_ms.min(steady_ms).saturating_sub_unsigned(gaps_ms.max(self.lag_ms())).max(0)
     }
 
@@ -307,10 +311,10 @@ fn agree(one_ms: i64, other_ms: i64) -> bool {
     one_ms.abs_diff(other_ms) <= AGREEMENT_MS
 }
 
-/// A system clock that agrees with more than half of all, itself included. It is this broker's own if possible.
-fn majority(own_ms: i64, peers: &[PeerClock]) -> Option<i64> {
-    let all = || std::iter::once(own_ms).chain(peers.iter().map(|peer| peer.system_offset_ms));
-    all().find(|one| 2 * all().filter(|other| agree(*one, *other)).count() > peers.len() + 1)
+/// A clock that agrees with more than half of all, itself included. It is this broker's own if possible.
+fn majority(own_ms: i64, peers: impl Iterator<Item = i64> + Clone) -> Option<i64> {
+    let all = || std::iter::once(own_ms).chain(peers.clone());
+    all().find(|one| 2 * all().filter(|other| agree(*one, *other)).count() > all().count())
 }
 
 #[cfg(test)]

@@ -10,12 +10,16 @@ use headwater_group::{
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_protocol::wire::Str;
-use headwater_types::{PartitionIndex, TopicId};
+use headwater_types::{Now, PartitionIndex, TopicId};
 use std::sync::Arc;
 
 impl ClusterView for View {
     fn settings(&self) -> &Settings {
         &self.group_settings
+    }
+
+    fn expiry_ms(&self, now: Now, period_ms: i64) -> i64 {
+        self.clock.expiry_ms(now, period_ms.unsigned_abs())
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
@@ -74,6 +78,10 @@ pub(super) struct AuthorizedView {
 impl ClusterView for AuthorizedView {
     fn settings(&self) -> &Settings {
         self.view.settings()
+    }
+
+    fn expiry_ms(&self, now: Now, period_ms: i64) -> i64 {
+        self.view.expiry_ms(now, period_ms)
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {

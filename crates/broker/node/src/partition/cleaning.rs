@@ -3,6 +3,7 @@
 
 use super::phase::{LongTask, OpenLog, Phase};
 use super::{Partition, State};
+use crate::clock::SteadyClock;
 use crate::events::NodeEvent;
 use crate::outbox::Outbox;
 use crate::storage::cleaning::{Candidate, REQUEST_RETRY_MS_MAX};
@@ -117,10 +118,11 @@ impl State {
 
     /// The cleanable part of the log. `None` if the log may not be compacted now, or its files cannot be read. A read
     /// error is dropped here, because the log's next reader gets it too.
-    fn cleanable(&mut self, now: Now) -> Option<Cleanable> {
+    fn cleanable(&mut self, clock: &SteadyClock, now: Now) -> Option<Cleanable> {
         let serving = self.log_to_compact()?;
         let high_watermark = serving.high_watermark();
-        serving.log.cleanable(high_watermark, now.wall_ms).ok()
+        let now_ms = clock.expiry_ms(now, serving.log.config().min_compaction_lag_ms);
+        serving.log.cleanable(high_watermark, now_ms).ok()
     }
 }
 
@@ -138,7 +140,7 @@ impl Partition {
         if serving.log.failure().is_some() || serving.log.damage().is_some() {
             return None;
         }
-        let cleanable = state.cleanable(now)?;
+        let cleanable = state.cleanable(&self.broker.clock, now)?;
         state.compaction.limit_old_request(&cleanable, now);
         let dirty_ratio_min = state.config.min_cleanable_dirty_ratio;
         let is_wanted = state.compaction.requested_to.is_some();
@@ -164,7 +166,7 @@ impl Partition {
         {
             return Some(Compaction::default());
         }
-        let cleanable = state.cleanable(now)?;
+        let cleanable = state.cleanable(&self.broker.clock, now)?;
         Some(Compaction {
             clean_end: cleanable.first_dirty.0,
             clean_bytes: cleanable.clean_bytes,
@@ -203,9 +205,14 @@ impl Partition {
         }
         let serving = state.log_to_compact()?;
         let high_watermark = serving.high_watermark();
-        match serving.log.begin_cleaning(high_watermark, now.wall_ms) {
+        let (clock, config) = (&self.broker.clock, Arc::clone(serving.log.config()));
+        match serving
+            .log
+            .begin_cleaning(high_watermark, clock.expiry_ms(now, config.min_compaction_lag_ms))
+        {
             Ok(cleaning) => {
                 let mut cleaning = cleaning?;
+                cleaning.expire_markers_by(clock.expiry_ms(now, config.delete_retention_ms));
                 let since_ms = now.monotonic_ms.saturating_sub(MARKERS_KEPT_MS);
                 if serving.role.leader().is_some_and(|leader| leader.has_follower_behind(since_ms))
                 {

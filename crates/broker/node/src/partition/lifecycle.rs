@@ -230,7 +230,9 @@ impl Partition {
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             let high_watermark = serving.high_watermark();
             serving.log.store_arrivals(now.wall_ms);
-            serving.log.tidy_up(now.wall_ms, high_watermark)?;
+            let idle_ms = serving.log.config().producer_id_expiration_ms;
+            let expiry_ms = self.broker.clock.expiry_ms(now, idle_ms);
+            serving.log.tidy_up_and_expire_by(now.wall_ms, expiry_ms, high_watermark)?;
         }
         let (mut count, mut bytes) = (0, 0);
         let outcome = loop {
@@ -270,10 +272,12 @@ impl Partition {
             let is_compacted = matches!(state.task, Some(LongTask::Compaction(_)));
             let Phase::Serving(serving) = &mut state.phase else { return Ok(None) };
             let high_watermark = serving.high_watermark();
+            let retention_ms = serving.log.config().retention_ms.unwrap_or(0);
+            let expiry_ms = self.broker.clock.expiry_ms(now, retention_ms);
             match serving.role {
                 _ if is_compacted => None,
-                Role::Leader(_) => serving.log.begin_removal(now.wall_ms, high_watermark)?,
-                _ => serving.log.begin_follower_removal(now.wall_ms, high_watermark)?,
+                Role::Leader(_) => serving.log.begin_removal(expiry_ms, high_watermark)?,
+                _ => serving.log.begin_follower_removal(expiry_ms, high_watermark)?,
             }
         };
         let Some(removal) = removal else { return Ok(None) };

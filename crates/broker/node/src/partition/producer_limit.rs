@@ -32,8 +32,9 @@ impl Partition {
     pub(crate) fn evict_producers(&self, kept: usize, now: Now) -> usize {
         let state = &mut *self.state.lock();
         let Phase::Serving(serving) = &mut state.phase else { return 0 };
-        let recent_ms = now.wall_ms.saturating_sub(RETRY_WINDOW_MS)
-            ..now.wall_ms.saturating_add(RETRY_WINDOW_MS);
+        let expiry_ms = self.broker.clock.expiry_ms(now, RETRY_WINDOW_MS.unsigned_abs());
+        let recent_ms =
+            expiry_ms.saturating_sub(RETRY_WINDOW_MS)..now.wall_ms.saturating_add(RETRY_WINDOW_MS);
         let high_watermark = serving.high_watermark();
         let evicted = serving.log.evict_producers(kept, high_watermark, &recent_ms);
         self.count_producer_ids(state);

@@ -27,6 +27,7 @@ pub(crate) use verification::{
 };
 
 use crate::clients::producer_ids::ProducerIds;
+use crate::clock::SteadyClock;
 use crate::context::RequestContext;
 use crate::coordinators::{Coordinator, CoordinatorKind, HostedMachine, TRANSACTIONS_TOPIC};
 use crate::events::{NodeEvent, NodeEvents};
@@ -91,7 +92,8 @@ impl CoordinatorKind for Transactions {
                 .transactional_id_expiration_check_interval_ms,
             hold_max_ms: view.settings.add_partitions_to_txn_retry_backoff_max_ms,
         };
-        Arc::new(Broker { settings, producer_ids: Arc::clone(&node.clients.producer_ids) })
+        let clock = Arc::clone(&view.clock);
+        Arc::new(Broker { settings, clock, producer_ids: Arc::clone(&node.clients.producer_ids) })
     }
 
     fn deliver(node: &Node, from: &HostedMachine<Self>, event: Event, out: &mut Outbox) {
@@ -108,6 +110,7 @@ impl CoordinatorKind for Transactions {
 /// The settings and the producer id allocator that the transaction coordinator uses while it handles one event.
 struct Broker {
     settings: Settings,
+    clock: Arc<SteadyClock>,
     producer_ids: Arc<ProducerIds>,
 }
 
@@ -118,5 +121,9 @@ impl ClusterView for Broker {
 
     fn draw_producer_id(&self) -> Option<ProducerId> {
         self.producer_ids.try_allocate()
+    }
+
+    fn expiry_ms(&self, now: Now, period_ms: i64) -> i64 {
+        self.clock.expiry_ms(now, period_ms.unsigned_abs())
     }
 }

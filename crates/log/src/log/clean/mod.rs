@@ -183,7 +183,8 @@ pub struct Cleaning {
     keys: Vec<(KeyHash, i64)>,
     scratch: Scratch,
     stats: CleaningStats,
-    keeps_markers: bool,
+    /// The latest time by which tombstones and transaction markers expire.
+    markers_expire_by_ms: i64,
     last_removed_marker: Option<Offset>,
     /// Identifies this compaction. The key map and the log hold weak references to it, so the log can tell that a
     /// compaction is running. It is the last field, so it is dropped after the temporary files.
@@ -241,7 +242,7 @@ impl Cleaning {
             keys: Vec::new(),
             scratch: Scratch::default(),
             stats: CleaningStats::default(),
-            keeps_markers: false,
+            markers_expire_by_ms: i64::MAX,
             last_removed_marker: None,
             token: Arc::default(),
         }
@@ -260,7 +261,12 @@ impl Cleaning {
     /// Keeps expired tombstones and transaction markers in this compaction, because another replica has not copied them
     /// yet.
     pub fn keep_markers(&mut self) {
-        self.keeps_markers = true;
+        self.expire_markers_by(i64::MIN);
+    }
+
+    /// Keeps the tombstones and transaction markers that expire after `time_ms`, even if the time of a step is later.
+    pub fn expire_markers_by(&mut self, time_ms: i64) {
+        self.markers_expire_by_ms = self.markers_expire_by_ms.min(time_ms);
     }
 
     /// The last offset of the latest batch from which this compaction may have removed a tombstone or a transaction
@@ -454,7 +460,7 @@ impl Cleaning {
             mapped_to: self.mapped_to,
             producers: &self.producers,
             now_ms,
-            expired_ms: if self.keeps_markers { i64::MIN } else { now_ms },
+            expired_ms: now_ms.min(self.markers_expire_by_ms),
             delete_retention_ms: self.config.delete_retention_ms,
         };
         let GroupCopy { parts, output, .. } = &mut *copying;

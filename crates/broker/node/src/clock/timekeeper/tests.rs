@@ -90,7 +90,7 @@ impl Broker {
     /// The age of a stamp that lasts for `period_ms`.
     fn age_ms(&mut self, stamp_ms: i64, period_ms: i64) -> i64 {
         let now = self.keeper.read(self.system());
-        self.keeper.expiry_ms(now, period_ms) - stamp_ms
+        self.keeper.expiry_ms(now, period_ms.unsigned_abs()) - stamp_ms
     }
 
     fn skew(&self) -> Option<(i64, ClockReference)> {
@@ -200,6 +200,13 @@ fn of_two_brokers_the_one_that_jumped_keeps_its_time() {
 }
 
 #[test]
+fn without_a_majority_a_broker_that_is_behind_takes_the_time_that_the_others_keep() {
+    let mut broker = Broker::new(-MONTH_MS);
+    broker.hears_each(&[(0, 0), (DAY_MS, 0)]);
+    assert_eq!(broker.steady_error_ms(), 0);
+}
+
+#[test]
 fn a_jump_of_all_clocks_is_followed_and_adds_no_age() {
     let mut broker = Broker::in_cluster();
     let stamp_ms = broker.stamp();
@@ -244,7 +251,7 @@ fn a_single_broker_reports_a_jump_until_it_is_corrected_or_old() {
     let before_correction = broker.system();
     broker.set_error(0);
     assert_eq!((broker.skew(), broker.age_ms(stamp_ms, WEEK_MS)), (None, 1_000));
-    assert!(broker.keeper.expiry_ms(before_correction, WEEK_MS) - stamp_ms < 5_000);
+    assert!(broker.keeper.expiry_ms(before_correction, WEEK_MS.unsigned_abs()) - stamp_ms < 5_000);
     broker.set_error(MONTH_MS);
     broker.run(signed(REPORTED_FOR_MS));
     assert_eq!(broker.skew(), None);
