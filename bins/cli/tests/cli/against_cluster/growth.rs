@@ -1,7 +1,8 @@
-//! The services' topics gain replicas when a cluster grows.
+//! The services' topics, and those with the default factor, gain replicas when a cluster grows.
 
 use super::Cluster;
 use headwater_client::{AdminClient, BrokerId};
+use headwater_harness::wait::block_until;
 use headwater_operations::services::{Grower, ServiceTopics};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -12,8 +13,7 @@ const CHANGELOG: &str = "_headwater-sql-default_query_A_1-sums-changelog";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_grow_the_topics_of_one_to_their_factors() {
     let mut cluster = Cluster::start(1);
-    cluster
-        .json(&format!("topic create _schemas connect-offsets {CHANGELOG} orders --partitions 2"));
+    cluster.json(&format!("topic create _schemas connect-offsets {CHANGELOG} orders -p 2 -r 1"));
     cluster.json("perf produce _schemas --records 100");
     cluster.0.add_broker();
     cluster.0.add_broker();
@@ -45,4 +45,31 @@ async fn three_nodes_grow_the_topics_of_one_to_their_factors() {
     let listed = admin.list_topics().await.unwrap();
     let factors: Vec<_> = listed.iter().map(|one| (&*one.name, one.replication_factor)).collect();
     assert_eq!(factors, [(CHANGELOG, 3), ("_schemas", 3), ("connect-offsets", 2), ("orders", 1)]);
+}
+
+/// The balancer is off in these embedded brokers.
+#[test]
+fn a_default_topic_grows_by_itself_and_health_names_the_command_for_another() {
+    let mut cluster = Cluster::start(1);
+    cluster.json("topic create usual");
+    cluster.json("topic create chosen --replication-factor 1");
+    cluster.json("perf produce usual --records 100");
+    cluster.0.add_broker();
+    cluster.0.add_broker();
+    let in_sync = |topic| cluster.partition(topic)["isr"].as_array().unwrap().len();
+    block_until(|| match in_sync("usual") {
+        3 => Ok(()),
+        count => Err(format!("{count} replicas are in sync")),
+    });
+    cluster.json("perf produce usual --records 100");
+    assert_eq!(cluster.partition("usual")["offsets"]["latest"], 200);
+
+    let advice = cluster.json("cluster health --wait")["findings"][0].take();
+    assert_eq!(
+        (&advice["kind"], &advice["subjects"]),
+        (&json!("few_replicas"), &json!(["chosen"]))
+    );
+    let command = advice["remedy"].as_str().unwrap().split('`').nth(1).unwrap();
+    cluster.json(command.strip_prefix("headwater ").unwrap());
+    assert_eq!(in_sync("chosen"), 3);
 }

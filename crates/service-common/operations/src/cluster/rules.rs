@@ -248,7 +248,7 @@ impl Survey {
     fn replicas_remedy(&self, topics: &[String]) -> String {
         let (topics, wanted) = (topics.join(" "), self.replicas_wanted());
         format!(
-            "`headwater partition reassign {topics} --replication-factor {wanted}` shows a plan"
+            "`headwater partition reassign {topics} --replication-factor {wanted} --throttle 50M --execute` adds the replicas"
         )
     }
 
