@@ -77,7 +77,9 @@ pub mod internal {
     pub use crate::error::{StoreError, TaskError};
     pub use crate::graph::{Plan, Subtopology, TopicKind, TopicSpec};
     #[cfg(feature = "net")]
-    pub use crate::net::{application::Lookup, header_name::invalid_header_names};
+    pub use crate::net::{
+        application::Lookup, header_name::invalid_header_names, topics::planned_topics,
+    };
     #[cfg(feature = "net")]
     pub use crate::runtime::inputs::{Inputs, Next};
     #[cfg(feature = "net")]

@@ -205,6 +205,7 @@ async fn prepare_log(shared: &Arc<Shared>) -> Outcome<Option<String>> {
         }
         let (partitions, replication_factor) = (Some(*partitions), *replicas);
         let new = NewTopic { partitions, replication_factor, ..Default::default() };
+        let new = headwater_state_topic::fit_to_rules(&shared.admin, topic, new).await;
         topics::create(&shared.admin, topic, new).await?;
     }
     if let Some(stream) = stream

@@ -20,7 +20,7 @@ mod progress;
 mod state;
 mod streams;
 mod threads;
-mod topics;
+pub(crate) mod topics;
 mod watermarks;
 mod worker;
 

@@ -2,7 +2,7 @@
 
 use super::StreamsError;
 use super::application::Application;
-use super::config::Settings;
+use super::config::{Settings, StreamsConfig};
 use crate::internal::{Plan, TopicKind, TopicSpec};
 use crate::runtime::layout::{Counts, Layout, differences, internal_topics, needed_counts};
 use headwater_client::admin::{CreateTopics, NewTopic};
@@ -279,14 +279,28 @@ async fn look(
     Ok(layout)
 }
 
-async fn create(
-    application: &Application,
-    names: &[String],
+/// The internal topics that an application would create, given the partition counts of its sources.
+///
+/// # Errors
+/// The settings are wrong, or the sources do not fit each other.
+pub fn planned_topics(
+    plan: &Plan,
+    config: &StreamsConfig,
+    source_counts: &BTreeMap<String, i32>,
+) -> Result<BTreeMap<String, NewTopic>, StreamsError> {
+    let settings = config.parse(&plan.application_id)?;
+    let wire = describe(plan, &settings);
+    Ok(new_topics(&wire, &settings, &needed_counts(&wire, source_counts)?))
+}
+
+fn new_topics(
+    wire: &[Subtopology],
+    settings: &Settings,
     counts: &Counts,
-) -> Result<(), StreamsError> {
+) -> BTreeMap<String, NewTopic> {
     let new = |topic: &TopicInfo| NewTopic {
         partitions: counts.get(&*topic.name).copied(),
-        replication_factor: application.settings.replication_factor,
+        replication_factor: settings.replication_factor,
         configs: topic
             .topic_configs
             .iter()
@@ -294,15 +308,20 @@ async fn create(
             .collect(),
         ..Default::default()
     };
-    let topics = application
-        .wire
-        .iter()
+    wire.iter()
         .flat_map(internal_topics)
-        .map(|topic| (topic.name.to_string(), new(topic)));
-    let call = CreateTopics {
-        topics: topics.filter(|(name, _)| names.contains(name)).collect(),
-        ..Default::default()
-    };
+        .map(|topic| (topic.name.to_string(), new(topic)))
+        .collect()
+}
+
+async fn create(
+    application: &Application,
+    names: &[String],
+    counts: &Counts,
+) -> Result<(), StreamsError> {
+    let mut topics = new_topics(&application.wire, &application.settings, counts);
+    topics.retain(|name, _| names.contains(name));
+    let call = CreateTopics { topics, ..Default::default() };
     let mut errors = AdminClient::on(application.client.clone())
         .create_topics(call)
         .await

@@ -4,6 +4,8 @@
 //! written twice. The broker writes with its own permissions, so the dead-letter topic must opt in with
 //! `errors.deadletterqueue.group.enable`.
 
+mod topic;
+
 use super::Env;
 use super::dead_letter_batch::{BuildRequest, DeadLetterBatch, Delay, OffsetRange, build};
 use super::entry::{Entry, State};
@@ -14,7 +16,7 @@ use crate::peers::{PeerConnection, PeerRequest, PeerResponse};
 use crate::settings::topic_config;
 use crate::shell::Timer;
 use crate::topic_name::is_valid_topic_name;
-use headwater_metadata::command::{Command, CreateTopics, NewTopic};
+use headwater_metadata::command::{Command, CreateTopics};
 use headwater_metadata::config::ShareGroupConfig;
 use headwater_metadata::image::TopicImage;
 use headwater_protocol::messages::produce::{
@@ -24,6 +26,7 @@ use headwater_protocol::wire::{Records, Str};
 use headwater_share::SharePartition;
 use headwater_types::{ErrorCode, LeaderEpoch, Now, PartitionIndex};
 use std::sync::Arc;
+use topic::{OPT_IN_CONFIG, new_topic};
 
 /// The maximum number of dead letters in one batch.
 const LETTERS_MAX: usize = 500;
@@ -39,8 +42,6 @@ const ATTEMPT_MAX_MS: u64 = 30_000;
 const PRODUCE_TIMEOUT_MS: i32 = 8_000;
 /// The minimum time between two log lines about a persistent problem, in ms.
 const NOTICE_EVERY_MS: u64 = 60_000;
-/// The topic config that allows a topic to be used as a dead-letter queue.
-const OPT_IN_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 #[derive(Default)]
 pub(super) struct DeadLetters {
@@ -256,8 +257,7 @@ impl Entry {
             {
                 return refuse("the topic does not exist");
             }
-            let configs = vec![(OPT_IN_CONFIG.to_owned(), Some("true".to_owned()))];
-            let topics = vec![NewTopic { name: name.to_owned(), configs, ..NewTopic::default() }];
+            let topics = vec![new_topic(env.node, view, name).map_err(Delay::Problem)?];
             let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
             env.out.submit(command, None);
             if std::mem::replace(&mut state.dead_letters.has_requested_topic, true) {

@@ -318,3 +318,21 @@ fn rules_and_protection_wait_until_all_nodes_enforce_them() {
         }
     }
 }
+
+#[test]
+fn a_service_reads_the_nearest_allowed_value_from_a_refusal() {
+    for (rule, own, nearest) in [
+        ("*:retention.ms=..2592000000", "-1", Some("2592000000")),
+        ("*:retention.ms=1000|5000..9000|7", "-1", Some("9000")),
+        ("*:retention.ms=-1", "5", Some("-1")),
+        ("*:retention.bytes=..100", "5", Some("100")),
+        ("t:partitions=4..8", "5", Some("4")),
+        ("*:compression.type=zstd|lz4", "5", Some("zstd")),
+        ("*:total.partitions=..1", "5", None),
+    ] {
+        let refusal = Cluster::with_rules(rule).create(topic("t", 2, &[("retention.ms", own)]));
+        let found = headwater_settings::topic_rules::nearest_allowed(&refusal.unwrap_err());
+        let found = found.map(|(rule, value)| (rule.to_string(), value));
+        assert_eq!(found, nearest.map(|value| (rule.to_owned(), value.to_owned())));
+    }
+}

@@ -146,17 +146,14 @@ pub(super) async fn first_timestamp(
     Ok(timestamps.into_iter().min())
 }
 
-/// Creates those of the topics that do not exist. `rule` gets a topic and the number of brokers. An existing topic needs
-/// no permission to create it.
+/// Creates those of the topics that do not exist. An existing topic needs no permission to create it.
 pub(super) async fn create_missing(
     admin: &AdminClient,
     topics: Vec<String>,
-    rule: impl Fn(&str, usize) -> Option<NewTopic>,
+    rule: impl Fn(&str) -> Option<NewTopic>,
 ) -> Result<(), Error> {
     let missing = missing(admin, topics).await?.into_iter();
-    let cluster = admin.client().cluster();
-    let missing: Vec<_> =
-        missing.filter_map(|it| rule(&it, cluster.brokers().len()).map(|new| (it, new))).collect();
+    let missing: Vec<_> = missing.filter_map(|it| rule(&it).map(|new| (it, new))).collect();
     let widest = missing.iter().filter_map(|(_, new)| usize::try_from(new.partitions?).ok()).max();
     let at_once = (PARTITIONS_AT_ONCE / widest.unwrap_or(1).max(1)).clamp(1, TOPICS_AT_ONCE);
     for topics in missing.chunks(at_once) {

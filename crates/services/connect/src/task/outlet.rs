@@ -379,7 +379,7 @@ impl<'a> Outlet<'a> {
             Box::pin(self.tables.create(&new)).await?;
         }
         if config.creation.has_rules() {
-            let rule = |topic: &str, _| config.creation.rule(topic).cloned();
+            let rule = |topic: &str| config.creation.rule(topic).cloned();
             Box::pin(create_missing(&self.admin, new.clone(), rule)).await?;
         }
         let introductions: Vec<_> = new.iter().map(|topic| way.partitions(topic)).collect();

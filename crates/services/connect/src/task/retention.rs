@@ -181,7 +181,7 @@ impl<'a> Tables<'a> {
             if new.is_empty() {
                 return Ok(());
             }
-            let rule = |topic: &str, _| new.get(topic).cloned();
+            let rule = |topic: &str| new.get(topic).cloned();
             create_missing(&self.admin, new.keys().cloned().collect(), rule).await
         };
         match creating.await {

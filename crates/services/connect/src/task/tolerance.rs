@@ -1,7 +1,7 @@
 //! The settings `errors.*`: retries, skipped records and dead letters.
 
 use super::clients::{OwnProducer, is_too_large, produce_error};
-use super::creation::{create_missing, need_to_write};
+use super::creation::{create_missing, missing, need_to_write};
 use super::environment::duration;
 use super::pipeline::Fault;
 use super::supervisor::Task;
@@ -14,6 +14,7 @@ use headwater_client::internal::ExponentialBackoff;
 use headwater_connector::Error;
 use headwater_consumer::Record as Raw;
 use headwater_producer::{Delivery, Header, ProduceError, Record};
+use headwater_state_topic::fit_to_rules;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -97,6 +98,26 @@ enum Form {
     Short,
 }
 
+fn dead_letter_topic(config: &ConnectorConfig, brokers: usize) -> NewTopic {
+    let wanted = config.common.number(DEAD_REPLICAS);
+    let possible = wanted.min(i64::try_from(brokers).unwrap_or(wanted));
+    let mut new = NewTopic { partitions: Some(1), ..NewTopic::default() };
+    // In a small cluster the topic takes the default, so that it grows with the cluster.
+    if possible == wanted || config.common.given().contains_key(DEAD_REPLICAS.name) {
+        new.replication_factor = i16::try_from(possible).ok().filter(|it| *it > 0);
+    }
+    if crate::iceberg::is_managed(config.common.given()) {
+        // A table outlives its topic's records, so the records that it lacks must too.
+        let kept = [
+            ("cleanup.policy", "delete"),
+            ("retention.ms", "-1"),
+            ("message.timestamp.type", "CreateTime"),
+        ];
+        new.configs.extend(kept.map(|(name, value)| (name.into(), value.into())));
+    }
+    new
+}
+
 /// Writes the rejected records of a sink to its dead letter topic, if it has one.
 pub(super) struct DeadLetters<'a> {
     tolerance: Tolerance<'a>,
@@ -109,26 +130,13 @@ impl<'a> DeadLetters<'a> {
         let Tolerance { task, config } = tolerance;
         let mut producer = None;
         if let Some(topic) = config.common.get(DEAD_TOPIC) {
-            let rule = |_: &str, brokers: usize| {
-                let wanted = config.common.number(DEAD_REPLICAS);
-                let replicas = wanted.min(i64::try_from(brokers).unwrap_or(wanted));
-                let replication_factor = i16::try_from(replicas).ok().filter(|it| *it > 0);
-                let mut new =
-                    NewTopic { partitions: Some(1), replication_factor, ..NewTopic::default() };
-                if crate::iceberg::is_managed(config.common.given()) {
-                    // A table outlives its topic's records, so the records that it lacks must too.
-                    let kept = [
-                        ("cleanup.policy", "delete"),
-                        ("retention.ms", "-1"),
-                        ("message.timestamp.type", "CreateTime"),
-                    ];
-                    new.configs.extend(kept.map(|(name, value)| (name.into(), value.into())));
-                }
-                Some(new)
-            };
             let (admin, topics) = (config.clients.admin(), vec![topic.to_owned()]);
             need_to_write(&task.guard, &admin, &topics).await?;
-            create_missing(&admin, topics, rule).await?;
+            if !missing(&admin, topics.clone()).await?.is_empty() {
+                let wanted = dead_letter_topic(config, admin.client().cluster().brokers().len());
+                let new = Box::pin(fit_to_rules(&admin, topic, wanted)).await;
+                create_missing(&admin, topics, |_| Some(new.clone())).await?;
+            }
             producer = Some(config.clients.producer(task.client_id("dlq-producer"))?);
         }
         Ok(Self { tolerance, producer, deliveries: Vec::new() })

@@ -194,6 +194,20 @@ async fn the_next_leader_follows_the_topics_and_leaves_a_users_connector_alone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_table_runs_under_a_rule_that_limits_the_retention() {
+    let rules = ("topic.rules", "orders*:retention.ms=..2592000000");
+    let broker = TestBroker::start_with([rules, ("group.initial.rebalance.delay.ms", "0")]);
+    let (admin, table) = (admin(&broker), Table::default());
+    create(&admin, "orders", "key_value").await;
+    produce(bootstrap(&broker), &["a"]).await;
+    let worker = worker(&broker, CATALOG).with(table.clone()).start().await.unwrap();
+    until_equal(1, async || table.0.lock().1).await;
+    let topics = admin.list_topics().await.unwrap();
+    assert!(topics.iter().any(|topic| topic.name == "orders.iceberg-dlq"));
+    worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_topic_restarts_the_sink_with_its_id() {
     let (broker, table) = (broker(), Table::default());
     let admin = admin(&broker);

@@ -3,6 +3,7 @@
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
 use super::completeness;
+use super::new_topics::{self, NewTopics};
 use crate::access::{check_effects, check_names};
 use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start, User, Warnings};
 use crate::limits::{
@@ -13,7 +14,7 @@ use crate::refusal::{Outcome, Refusal};
 use crate::session::{Session, starts_at_end};
 use crate::shared::{Shared, blocking};
 use crate::topics::{self, Topics};
-use headwater_client::admin::{NewTopic, OffsetSpec};
+use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_producer::Record;
 use headwater_registry_client::Deletion;
@@ -159,6 +160,7 @@ async fn prepare(
     for change in &decision.changes {
         changes.extend(before.creator_record(change, caller)?);
     }
+    let created = new_topics::of_statement(&shared.admin, &decision.create_topics).await;
     let mut warnings = Vec::new();
     for id in changed_queries(&decision) {
         match (after.query(&Name::new(id)), before.runs.get(id)) {
@@ -179,7 +181,7 @@ async fn prepare(
                 persistent::check_sink(shared, query, &topics).await?;
                 let lost = completeness::of_reset(shared, query, statement, &topics).await?;
                 let run = Run { replaces, creator: old.creator.clone(), ..new_run(shared, id) };
-                let run = run_of(shared, query, Some(&run), &topics).await?;
+                let run = run_of(shared, query, Some(&run), &topics, &created).await?;
                 last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
                 last.extend(warnings_record(id, &run, &lost)?.or(before.warnings_removal(id)));
                 changes.push(run.record(format!("{RUN}{id}"))?);
@@ -187,7 +189,7 @@ async fn prepare(
                 last.push(old.record(format!("{ENDED}{}", old.application))?);
             }
             (Ok(query), old) => {
-                let mut run = run_of(shared, query, old, &topics).await?;
+                let mut run = run_of(shared, query, old, &topics, &created).await?;
                 if old.is_none() {
                     let found = completeness::of_new_query(shared, query, &topics).await;
                     last.extend(warnings_record(id, &run, &found)?);
@@ -207,14 +209,8 @@ async fn prepare(
         }
     }
     decision.warnings.extend(warnings);
-    for topic in &decision.create_topics {
-        let new = NewTopic {
-            partitions: Some(topic.partitions).filter(|count| *count > 0),
-            replication_factor: topic.replicas,
-            configs: topic.configs.iter().cloned().collect(),
-            ..Default::default()
-        };
-        topics::create(&shared.admin, &topic.name, new).await?;
+    for (name, new) in created {
+        topics::create(&shared.admin, &name, new).await?;
     }
     let (schemas, registry) = (std::mem::take(&mut decision.schemas), Arc::clone(&shared.registry));
     blocking(move || Ok(schemas.iter().try_for_each(|schema| schema.register(&*registry))?))
@@ -255,12 +251,13 @@ fn new_run(shared: &Shared, id: &str) -> Run {
     Run::new(shared.config.own_name(&format!("query_{id}_{:08x}", environment::seed() >> 32)))
 }
 
-/// The run of a new or replaced query. It also proves that the query has a topology and good settings.
+/// The run of a new or replaced query. It also proves that the query has a topology, good settings and allowed topics.
 async fn run_of(
     shared: &Arc<Shared>,
     query: &Query,
     old: Option<&Run>,
     topics: &Topics,
+    created: &NewTopics,
 ) -> Outcome<Run> {
     let mut run = old.cloned().unwrap_or_else(|| new_run(shared, &query.id));
     // With fixed starts the query gets every record that is written after the statement has returned.
@@ -273,8 +270,9 @@ async fn run_of(
             topics::offsets(&shared.admin, &source.topic, topic, OffsetSpec::Latest).await?;
         run.starts.insert(source.topic.clone(), Start { topic_id: topic.id.to_string(), offsets });
     }
-    let (shared, query) = (Arc::clone(shared), query.clone());
-    blocking(move || {
+    let owned = (Arc::clone(shared), query.clone());
+    let (run, plan) = blocking(move || {
+        let (shared, query) = owned;
         persistent::streams_config(&shared, &query).client().map_err(Refusal::bad_statement)?;
         let topology = query.topology(&run.application, &shared.runtime(&query.id))?;
         let plan = topology.plan().map_err(Refusal::bad_statement)?;
@@ -282,9 +280,11 @@ async fn run_of(
         run.internal_topics.extend(internal.map(|topic| topic.name.clone()));
         run.internal_topics.sort();
         run.internal_topics.dedup();
-        Ok(run)
+        Ok((run, plan))
     })
-    .await
+    .await?;
+    new_topics::check_query(shared, query, &plan, created).await?;
+    Ok(run)
 }
 
 /// Waits until the old form of each changed query has stopped here, and deletes the internal topics of the ended ones.

@@ -5,6 +5,7 @@ mod change;
 mod cluster;
 mod completeness;
 mod connectors;
+mod new_topics;
 
 pub(crate) use change::borrowed;
 pub(crate) use connectors::ConnectApi;

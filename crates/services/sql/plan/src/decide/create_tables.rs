@@ -182,6 +182,7 @@ pub fn plan_tables(
                 name: source.topic.clone(),
                 partitions: rule.partitions.unwrap_or(-1),
                 replicas: rule.replicas,
+                inherits_replicas: false,
                 configs: rule.configs.clone().into_iter().collect(),
             });
         }

@@ -91,6 +91,8 @@ pub struct NewTopic {
     pub partitions: i32,
     /// `None` stands for the broker's default.
     pub replicas: Option<i16>,
+    /// Whether `replicas` is only that of the query's source, so that a default which is as large may replace it.
+    pub inherits_replicas: bool,
     /// The topic's settings.
     pub configs: Vec<(String, String)>,
 }

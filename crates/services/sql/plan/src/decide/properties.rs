@@ -191,8 +191,9 @@ impl<'a> Properties<'a> {
         let mut configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
         let retention = retention.or(window_retention_ms);
         configs.extend(retention.map(|ms| ("retention.ms".to_owned(), ms.to_string())));
+        let inherits_replicas = replicas.is_none() && model.is_some();
         let replicas = replicas.or(model.map(|model| model.replicas));
-        Ok(Some(NewTopic { name: name.clone(), partitions, replicas, configs }))
+        Ok(Some(NewTopic { name: name.clone(), partitions, replicas, inherits_replicas, configs }))
     }
 }
 

@@ -124,6 +124,23 @@ fn the_broker_creates_the_topic_if_it_may() {
 }
 
 #[test]
+fn the_broker_creates_the_topic_within_the_rules() {
+    let start = |rules| {
+        let creates = ("errors.deadletterqueue.auto.create.topics.enable", "true");
+        let settings = vec![creates, ("topic.rules", rules)];
+        let mut broker = started_with(Options { settings, ..Options::default() });
+        let mut a = holding(&mut broker, &["0"]);
+        assert_eq!(a.acknowledge(&mut broker, &[(0, 0, REJECT)]), OK);
+        broker
+    };
+    let mut broker = start("dlq.*:retention.ms=..86400000,dlq.*:partitions=2..");
+    assert_eq!(letters(&mut broker).len(), 1);
+    let topic = broker.image.topic_named("dlq.t").expect("created");
+    assert_eq!((topic.partition_count(), &*topic.configs["retention.ms"]), (2, "86400000"));
+    assert!(problem(&start("dlq.*:cleanup.policy=compact")).contains("dlq.*:cleanup.policy"));
+}
+
+#[test]
 fn a_rule_keeps_the_broker_from_creating_the_topic() {
     let settings = vec![
         ("errors.deadletterqueue.auto.create.topics.enable", "true"),
