@@ -49,7 +49,7 @@ configs! {
          replicas are ignored. -1 leaves it to the kernel, as Kafka does.";
     Long "max.producer.ids" = "2000000", AtLeast(1), Low, ClusterWide, Works, own:
         "The most producer ids that a broker remembers, summed over its replicas. Above it, idle \
-         ones expire early. A memory limit lowers the default.";
+         ones expire early. By default they also do when the memory gets short.";
     Long "memory.limit.bytes" = null, AtLeast(-1), Medium, ReadOnly, Works, own:
         "The memory of the process, from which it derives its budgets. The default is the limit of its \
          cgroup, if there is one. -1 ignores that limit.";
@@ -58,14 +58,14 @@ configs! {
          -1 means no limit.";
     Long "connections.memory.bytes" = null, AtLeast(-1), Low, ReadOnly, Works, own:
         "The memory for connections, with their waiting requests and unsent responses. Beyond it, the broker \
-         closes connections of the user who holds the most. The default follows the memory limit. -1 means no \
-         limit.";
+         closes connections of the user who holds the most. By default they borrow from the memory pool. -1 \
+         means no limit.";
     Long "group.coordinator.memory.bytes" = null, AtLeast(-1), Low, ClusterWide, Works, own:
-        "The memory for the groups that a broker coordinates, with their members and offsets. The default \
-         follows the memory limit. -1 means no limit.";
+        "The memory for the groups that a broker coordinates, with their members and offsets. By default \
+         they borrow from the memory pool. -1 means no limit.";
     Long "transaction.coordinator.memory.bytes" = null, AtLeast(-1), Low, ClusterWide, Works, own:
-        "The memory for the transactional ids that a broker coordinates. The default follows the memory \
-         limit. -1 means no limit.";
+        "The memory for the transactional ids that a broker coordinates. By default they borrow from the \
+         memory pool. -1 means no limit.";
     String "metrics.changes.principals" = null, Any, Low, ReadOnly, Works, own:
         "Owners of client certificates who may change something at `metrics.listener`, separated by \
          semicolons: `User:CN=operator`. Other clients then need `metrics.changes.token`.";
