@@ -6,6 +6,7 @@
 mod cluster_view;
 mod lag;
 mod log_bounds;
+mod retention;
 mod routing;
 mod states;
 mod status;
@@ -30,7 +31,8 @@ use headwater_group::{CoordinatorEvent, Groups, Notification, Response};
 use headwater_metadata::image::{Delta, Image, TopicImage};
 use headwater_protocol::records::Codec;
 use headwater_protocol::wire::Str;
-use headwater_types::{BrokerId, SplitMix64, Uuid};
+use headwater_types::{BrokerId, Now, SplitMix64, Uuid};
+use retention::OffsetRetention;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -38,6 +40,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct GroupSubsystem {
     pub coordinator: Coordinator<Groups>,
     pub member_ids: MemberIds,
+    retention: OffsetRetention,
 }
 
 impl GroupSubsystem {
@@ -45,7 +48,13 @@ impl GroupSubsystem {
         Self {
             coordinator: Coordinator::new(Arc::clone(events), pool),
             member_ids: MemberIds::new(seed),
+            retention: OffsetRetention::default(),
         }
+    }
+
+    /// Lets idle offsets expire, and evicts abandoned groups if memory is short.
+    pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        self.retention.tick(node, view, now, out);
     }
 
     /// Loads and unloads groups after leader changes, and notifies them of changed topics and ACLs.

@@ -29,6 +29,7 @@ impl Node {
         self.replication.tick(self, &view, now, out);
         self.balancer.tick(self, &view, now, out);
         self.memory.tick(self, &view, now);
+        self.groups.tick(self, &view, now, out);
         self.end_round(out);
     }
 

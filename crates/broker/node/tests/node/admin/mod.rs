@@ -10,7 +10,7 @@ mod logins;
 mod mirrors;
 mod partitions;
 mod quorum;
-mod records;
+pub(crate) mod records;
 mod rights;
 mod rules;
 mod tokens;

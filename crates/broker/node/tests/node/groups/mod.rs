@@ -7,6 +7,7 @@ mod loading;
 mod members;
 mod memory;
 mod offsets;
+mod retention;
 mod rights;
 mod share;
 mod streams;
