@@ -81,6 +81,17 @@ pub enum Error {
     /// No coordinator knows the transactional id.
     #[error("transactional id {0} does not exist")]
     NoSuchTransactionalId(String),
+    /// The coordinator is Apache Kafka, or an older release.
+    #[error(
+        "the broker cannot delete transactional ids, because it is Apache Kafka or an older Headwater"
+    )]
+    NoIdDeletion,
+    /// The level of `headwater.version` allows a node of an older release.
+    #[error("the cluster cannot delete transactional ids until its upgrade is complete")]
+    IdDeletionNeedsUpgrade,
+    /// A transactional id that the caller has named is not idle.
+    #[error("transactional id {0} was kept, because it has an open transaction or was used lately")]
+    TransactionalIdInUse(String),
     /// A reset of all offsets names a group that does not exist.
     #[error("group {0} does not exist: there is nothing to reset")]
     NoSuchGroup(String),

@@ -11,6 +11,11 @@ impl Error {
             Error::NoRoom { .. } => {
                 "add a broker or disk space, delete records, or move fewer partitions at once"
             }
+            Error::NoIdDeletion => "an id expires after transactional.id.expiration.ms",
+            Error::IdDeletionNeedsUpgrade => {
+                "`headwater feature list` shows the level of headwater.version"
+            }
+            Error::TransactionalIdInUse(_) => "stop its producer, and give a shorter --idle",
             Error::NoBalancer => "`headwater partition reassign --balance` balances on request",
             Error::NoSuchNode(_) | Error::NoSuchRack(_) => {
                 "`headwater cluster describe --fenced` lists the brokers"

@@ -1,5 +1,6 @@
-//! Finds and aborts the transactions that hold consumers up.
+//! Finds and aborts the transactions that hold consumers up, and deletes idle transactional ids.
 
+pub mod delete;
 mod describe;
 pub mod fence;
 pub mod hanging;

@@ -1,5 +1,6 @@
 //! `headwater transaction`.
 
+mod delete;
 mod describe;
 mod hanging;
 mod list;
@@ -23,6 +24,8 @@ pub enum Command {
     Hanging(hanging::Hanging),
     /// Abort hanging transactions, or that of an id; without --execute it only shows a plan
     Abort(hanging::Abort),
+    /// Delete idle transactional ids; without --execute it only shows a plan
+    Delete(delete::Delete),
 }
 
 /// Carries out one of them.
@@ -38,6 +41,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
             Command::Producers(command) => command.run(&admin, format).await,
             Command::Hanging(command) => command.run(&admin, format).await,
             Command::Abort(command) => command.run(&admin, format).await,
+            Command::Delete(command) => command.run(&admin, format).await,
         }
     })
 }
