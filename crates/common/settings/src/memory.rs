@@ -15,7 +15,6 @@ pub use budgets::Budget;
 pub use pool::{Account, Charge, Holders, Pool, Shortage, Usage};
 
 use budgets::Kind;
-use cgroup::cgroup_limit;
 use std::sync::OnceLock;
 
 /// The part of a limit that code, threads and small caches take.
@@ -26,6 +25,8 @@ const SHARED_BYTES_MIN: usize = 16 << 20;
 const BROKER_PERCENT: usize = 60;
 /// A budget that lends keeps this fraction of its share.
 const RESERVE_DIVISOR: usize = 4;
+/// One request or batch may take this fraction of a server's part.
+const ITEM_DIVISOR: usize = 4;
 
 static OF_PROCESS: OnceLock<Pool> = OnceLock::new();
 
@@ -67,8 +68,20 @@ impl Memory {
 
     /// Sets the limit of this process, from `setting` or else from its cgroup. Only the first call has an effect.
     pub fn limit_process(setting: Option<i64>, servers: Servers) {
+        let cgroup_limit = || cgroup::read_limit().ok().flatten();
         let memory = || Self::new(setting.or_else(cgroup_limit).unwrap_or(-1), servers);
         OF_PROCESS.get_or_init(|| Pool::measured(memory(), resident_bytes));
+    }
+
+    /// Reads the cgroup again, because a container can be resized in place. Returns the new limit if it has changed.
+    /// Do not call it if a setting has fixed the limit.
+    pub fn follow_cgroup() -> Option<Self> {
+        let pool = OF_PROCESS.get()?;
+        let before = pool.memory();
+        // A failed read, as without free file descriptors, must not lift the limit.
+        pool.resize(cgroup::read_limit().ok()?.unwrap_or(-1));
+        let after = pool.memory();
+        if after == before { None } else { Some(after) }
     }
 
     /// The limit of this process.
@@ -99,6 +112,19 @@ impl Memory {
         match (self.bytes(budget), budget.row()) {
             (Some(bytes), Some(row)) if row.kind != Kind::Fixed => bytes / RESERVE_DIVISOR,
             _ => 0,
+        }
+    }
+
+    /// The most that the broker holds for one request or batch, in bytes. It is `None` without a limit.
+    pub fn item_bytes_max(self) -> Option<usize> {
+        self.limit.map(|_| self.broker_bytes / ITEM_DIVISOR)
+    }
+
+    /// The largest decompressed batch that the services can read, if they share a limit with the broker.
+    pub fn services_batch_bytes_max(self) -> Option<usize> {
+        match (self.limit, self.servers) {
+            (Some(_), Servers::Both) => Some(self.services_bytes / ITEM_DIVISOR),
+            _ => None,
         }
     }
 

@@ -9,7 +9,10 @@ const USABLE_BYTES_MIN: usize = 64 << 20;
 
 /// Sets the memory limit of the process, from the broker's settings or from the cgroup.
 pub fn limit_memory(server: &ServerConfig, servers: Servers) {
-    Memory::limit_process(Layers::at_start(server).int("memory.limit.bytes"), servers);
+    headwater_service::memory_limit::set(
+        Layers::at_start(server).int("memory.limit.bytes"),
+        servers,
+    );
     if let Some(bytes) = Memory::of_process().limit() {
         tracing::info!(bytes, "the budgets follow a memory limit");
         if bytes < USABLE_BYTES_MIN {

@@ -11,7 +11,7 @@ use crate::supervisor::Supervisor;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use headwater_service::{Signals, logging, open_files, systemd};
-use headwater_settings::{Memory, Servers};
+use headwater_settings::Servers;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -161,7 +161,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     #[cfg(feature = "broker")]
     crate::broker::describe_remote(all, &mut context).map_err(bad)?;
     if !names.contains(&"broker") {
-        Memory::limit_process(memory_limit().map_err(bad)?, Servers::Services);
+        headwater_service::memory_limit::set(memory_limit().map_err(bad)?, Servers::Services);
     }
     let mut parts = Parts::new();
     for kind in kinds {

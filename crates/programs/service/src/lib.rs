@@ -15,10 +15,11 @@
 //!
 //! # Internals
 //!
-//! The crate handles signals, logging, systemd and the limit of open files. It knows no other crate of Headwater.
+//! The crate handles signals, logging, systemd and the limits of open files and memory. Of Headwater it knows only `settings`.
 //! Start reading at `signals.rs`.
 
 pub mod logging;
+pub mod memory_limit;
 pub mod open_files;
 mod optimisation;
 mod signals;
