@@ -26,7 +26,9 @@ use crate::trust::PeerSecurity;
 use crate::warning_limiter::WarningLimiter;
 use crate::worker::WorkerState;
 use headwater_log::{Disk, DiskOptions, LogDir, LogDirError, LogDirOptions, RealDisk};
-use headwater_metadata::config::{BrokerConfig, Layers, Listener, MetricsListener, ServerConfig};
+use headwater_metadata::config::{
+    BrokerConfig, Layers, Listener, MetricsListener, ServerConfig, lowered_settings,
+};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_node::quorum::QuorumSource;
 use headwater_node::start::{self, OpenLogDirsError, OpenedLogDirs};
@@ -150,6 +152,8 @@ pub(crate) fn prepare(
     let server = Arc::new(server);
     let certificates = Certificates::load(&server).map_err(StartError::CannotJoin)?;
     certificates.warnings(&server).iter().for_each(|text| tracing::warn!("{text}"));
+    let lowered = lowered_settings(Layers::at_start(&server));
+    lowered.iter().filter(|one| one.is_set).for_each(|setting| tracing::warn!("{setting}"));
     let logins = Logins::new(&server).map_err(StartError::CannotJoin)?;
     let peer_security =
         PeerSecurity::new(&server, &certificates, &logins).map_err(StartError::CannotJoin)?;

@@ -4,6 +4,7 @@
 //! [`ServerConfig`](super::ServerConfig).
 
 use super::layers::Layers;
+use super::limited::{self, buffer_bytes, chosen_or, memory};
 use super::typed::{Source, Typed, typed_config};
 use headwater_settings::config::split_list;
 use headwater_settings::topic_rules::TopicRules;
@@ -16,10 +17,6 @@ pub(super) const RACK_AWARE_SELECTOR: &str =
 
 /// By default, the controller gives a broker replicas for at most this percentage of its memory limit.
 const REPLICAS_PERCENT: usize = 40;
-/// A memory limit leaves at least this much for a request, so that a batch of the default size fits.
-const REQUEST_BYTES_MIN: usize = 2 << 20;
-/// It also leaves this much more than `message.max.bytes`.
-const REQUEST_ROOM_BYTES: usize = 512 << 10;
 /// The budget for connections holds this many unsent Fetch responses.
 const FETCH_RESPONSES: usize = 12;
 /// A memory limit leaves at least this much for a Fetch response.
@@ -49,18 +46,15 @@ typed_config! {
         fetch_max_bytes: i32 = "fetch.max.bytes", |from, name| {
             let all = maximum(from, "connections.memory.bytes").or(memory(from).bytes(Budget::Connections));
             let fitting = all.map_or(usize::MAX, |bytes| (bytes / FETCH_RESPONSES).max(FETCH_BYTES_MIN));
-            if_set(from, name).unwrap_or_else(|| fitting.min(from.get(name)) as i32)
+            chosen_or(from, name, fitting.min(from.get(name))) as i32
         };
         fetch_session_slots: usize = "max.incremental.fetch.session.cache.slots";
         /// The maximum number of partitions in a DescribeTopicPartitions response.
         max_request_partitions: usize = "max.request.partition.size.limit";
         /// The maximum size of a request frame.
-        socket_request_max_bytes: usize = "socket.request.max.bytes", |from, name| {
-            let floor = from.get::<usize>("message.max.bytes").saturating_add(REQUEST_ROOM_BYTES);
-            let floor = floor.max(REQUEST_BYTES_MIN).min(from.get(name));
-            let derived = || memory(from).cap(Budget::HugeFrames, from.get(name)).max(floor);
-            if_set(from, name).unwrap_or_else(derived)
-        };
+        socket_request_max_bytes: usize = "socket.request.max.bytes", |from, _| limited::request_bytes_max(from);
+        /// The largest batch that a request can carry, if the memory limit has lowered the requests.
+        limited_batch_bytes: Option<usize> = "socket.request.max.bytes", |from, _| limited::batch_bytes_max(from);
         /// `None` uses the OS default.
         socket_send_buffer_bytes: Option<usize> = "socket.send.buffer.bytes", socket_buffer;
         /// The socket receive buffer size, or `None` for the OS default.
@@ -107,8 +101,8 @@ typed_config! {
         remote_retry_backoff_max_ms: u64 = "remote.log.manager.task.retry.backoff.max.ms";
         remote_upload_interval_max_ms: u64 = "remote.log.segment.max.upload.interval.ms";
         remote_reader_cache_bytes: usize = "remote.log.reader.cache.bytes", |from, name| {
-            let fitting = || capped(from, name, Budget::RemoteChunks, 1).max(REMOTE_CACHE_BYTES_MIN);
-            if_set(from, name).unwrap_or_else(fitting)
+            let fitting = memory(from).cap(Budget::RemoteChunks, from.get(name));
+            chosen_or(from, name, fitting).max(REMOTE_CACHE_BYTES_MIN)
         };
         remote_reader_pending_max: usize = "remote.log.reader.max.pending.tasks";
         remote_reader_threads: usize = "remote.log.reader.threads";
@@ -118,11 +112,11 @@ typed_config! {
         log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms";
         /// The size of the dedupe buffer, in total for all cleaner threads.
         log_cleaner_dedupe_buffer_bytes: usize = "log.cleaner.dedupe.buffer.size",
-            |from, name| capped(from, name, Budget::Compaction, 1);
+            |from, name| limited::key_map_bytes_max(memory(from)).min(from.get(name));
         /// The maximum fill ratio of the dedupe buffer; 1 means full.
         log_cleaner_dedupe_buffer_load_factor: f64 = "log.cleaner.io.buffer.load.factor";
         /// The size of the I/O buffers, in total for all cleaner threads.
-        log_cleaner_io_buffer_bytes: usize = "log.cleaner.io.buffer.size";
+        log_cleaner_io_buffer_bytes: usize = "log.cleaner.io.buffer.size", buffer_bytes;
         /// The I/O rate limit, in total for all cleaner threads.
         log_cleaner_io_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second";
         log_flush_scheduler_interval_ms: u64 = "log.flush.scheduler.interval.ms";
@@ -204,9 +198,10 @@ typed_config! {
         /// The maximum wait of a follower's fetch; never negative.
         replica_fetch_wait_max_ms: i32 = "replica.fetch.wait.max.ms", |from, name| from.get::<i32>(name).max(0);
         /// The size limit per partition of a follower's fetch.
-        replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes";
+        replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes", |from, name| buffer_bytes(from, name) as i32;
         /// The size limit of a follower's whole fetch response.
-        replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes";
+        replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes",
+            |from, name| buffer_bytes(from, name) as i32;
         replica_fetch_backoff_ms: u64 = "replica.fetch.backoff.ms";
         replica_socket_timeout_ms: u64 = "replica.socket.timeout.ms";
         /// The replica socket timeout, or `None` if it is not set explicitly.
@@ -215,8 +210,10 @@ typed_config! {
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
         /// The socket receive buffer size for replica fetches. `None` uses the OS default.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
-        metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots",
-            |from, name| capped(from, name, Budget::MetadataLog, RETAINED_SNAPSHOT_INTERVALS) as u64;
+        metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots", |from, name| {
+            let fitting = memory(from).cap_count(Budget::MetadataLog, RETAINED_SNAPSHOT_INTERVALS, from.get(name));
+            chosen_or(from, name, fitting) as u64
+        };
         /// 0 disables time-based snapshots.
         metadata_snapshot_interval_ms: u64 = "metadata.log.max.snapshot.interval.ms";
         metadata_log_segment_bytes: i32 = "metadata.log.segment.bytes";
@@ -305,16 +302,6 @@ fn topic_rules(layers: Layers<'_>, name: &str) -> TopicRules {
     let [of_node, of_cluster] = [layers.server.given(), layers.cluster_default]
         .map(|layer| layer.get(name).map(AsRef::as_ref));
     TopicRules::new(of_node, of_cluster)
-}
-
-fn memory(layers: Layers<'_>) -> Memory {
-    Memory::of_broker(if_set(layers, "memory.limit.bytes"))
-}
-
-/// The value that is set, or else the default, lowered until that many items fit their budget.
-fn capped(layers: Layers<'_>, name: &str, budget: Budget, item_bytes: usize) -> usize {
-    let derived = || memory(layers).cap_count(budget, item_bytes, layers.get(name));
-    if_set(layers, name).unwrap_or_else(derived)
 }
 
 /// The maximum that is set. -1 becomes `usize::MAX`.

@@ -4,6 +4,7 @@
 //! `log.roll.ms`) shows no synonyms and the source "default", even where `log.roll.hours` was set.
 
 use super::layers::{Layers, Overrides};
+use super::limited::{batch_bytes_max, lowered_settings};
 use super::rules::listener_config;
 use super::table::ConfigTable;
 use super::topic::{broker_names, inherited};
@@ -96,7 +97,13 @@ fn describe_topic_config(
     if let [wanted, ..] = broker_names(spec.name) {
         synonyms.extend(broker_synonyms(wanted.name, layers));
     }
-    let value = own.or_else(|| inherited(layers, spec.name));
+    let value = own.or_else(|| match inherited(layers, spec.name) {
+        Some(Value::Int(bytes)) if spec.name == "max.message.bytes" => {
+            let limit = batch_bytes_max(layers).and_then(|limit| i64::try_from(limit).ok());
+            Some(Value::Int(bytes.min(limit.unwrap_or(bytes))))
+        }
+        other => other,
+    });
     let value = value.map(|value| value.to_text());
     let value = value.or_else(|| spec.default_text().map(str::to_owned));
     DescribedConfig {
@@ -111,7 +118,7 @@ fn describe_topic_config(
     }
 }
 
-/// Describes a broker's configs.
+/// Describes a broker's configs. A value that the memory limit has lowered stays among its synonyms.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let mut names: BTreeMap<&str, Option<&'static ConfigSpec>> = BTreeMap::new();
     for spec in ConfigTable::get().brokers().filter(|spec| !spec.internal) {
@@ -120,10 +127,15 @@ pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     for layer in [layers.server.given(), layers.cluster_default, layers.broker] {
         names.extend(layer.keys().map(|name| (name.as_ref(), spec_of(name))));
     }
-    names
-        .into_iter()
-        .map(|(name, spec)| describe_broker_config(name, spec, layers, Scope::Everything))
-        .collect()
+    let lowered = lowered_settings(layers);
+    let describe = |(name, spec)| {
+        let mut described = describe_broker_config(name, spec, layers, Scope::Everything);
+        if let Some(setting) = lowered.iter().find(|setting| setting.name == name) {
+            described.value = Some(setting.effective.to_string());
+        }
+        described
+    };
+    names.into_iter().map(describe).collect()
 }
 
 /// Describes the cluster-wide dynamic broker defaults, which belong to the broker resource with an empty name.

@@ -18,6 +18,7 @@ mod first_users;
 mod groups;
 mod jaas_file;
 mod layers;
+mod limited;
 mod lints;
 mod listener_settings;
 mod listeners;
@@ -50,6 +51,8 @@ pub use headwater_settings::config::{
     UpdateMode, Value,
 };
 pub use layers::{Layers, Overrides};
+pub use limited::{LoweredSetting, lowered_settings};
+pub(crate) use limited::{item_bytes_max, key_map_bytes_max};
 pub use lints::LintWarning;
 pub use listener_settings::ListenerSettings;
 pub use listeners::{Listener, ListenerError, SecurityProtocol};

@@ -6,8 +6,10 @@
 
 use super::Emitter;
 use crate::command::{Command, CommandError};
-use crate::config::BrokerConfig;
-use crate::image::{BrokerImage, ConfigResourceKind, FeatureRange, Image, PartitionImage};
+use crate::config::{BrokerConfig, item_bytes_max, key_map_bytes_max};
+use crate::image::{
+    BrokerImage, ConfigResource, ConfigResourceKind, Configs, FeatureRange, Image, PartitionImage,
+};
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::Kind;
 use headwater_settings::Budget;
@@ -17,6 +19,20 @@ use std::collections::BTreeMap;
 
 const REPLICAS_FEATURE: &str = "headwater.replicas.max=";
 const CONFIGS_FEATURE: &str = "headwater.configs.bytes.max=";
+const BATCH_FEATURE: &str = "headwater.batch.bytes.max=";
+const BUFFER_FEATURE: &str = "headwater.buffer.bytes.max=";
+const KEY_MAP_FEATURE: &str = "headwater.cleaner.bytes.max=";
+const MEMORY_FEATURE: &str = "headwater.memory.bytes.max=";
+
+/// The dynamic settings that are sizes in memory, each with the feature that limits it.
+const SIZES: [(&str, &str); 6] = [
+    ("max.message.bytes", BATCH_FEATURE),
+    ("message.max.bytes", BATCH_FEATURE),
+    ("log.cleaner.io.buffer.size", BUFFER_FEATURE),
+    ("log.cleaner.dedupe.buffer.size", KEY_MAP_FEATURE),
+    ("group.coordinator.memory.bytes", MEMORY_FEATURE),
+    ("transaction.coordinator.memory.bytes", MEMORY_FEATURE),
+];
 
 /// A topic's config up to this length is part of the memory of its replicas.
 const SHORT_VALUE_BYTES: usize = 256;
@@ -25,14 +41,70 @@ const RESOURCE_BYTES: usize = 1 << 10;
 
 /// The features in which a broker registers its limits.
 pub fn capacity_features(settings: &BrokerConfig) -> impl Iterator<Item = (String, FeatureRange)> {
-    let configs_bytes = settings.memory.bytes(Budget::Configs);
-    let limits = [(REPLICAS_FEATURE, settings.max_replicas), (CONFIGS_FEATURE, configs_bytes)];
+    let memory = settings.memory;
+    let limits = [
+        (REPLICAS_FEATURE, settings.max_replicas),
+        (CONFIGS_FEATURE, memory.bytes(Budget::Configs)),
+        (BATCH_FEATURE, settings.limited_batch_bytes),
+        (BUFFER_FEATURE, memory.limit().map(|_| item_bytes_max(memory))),
+        (KEY_MAP_FEATURE, memory.limit().map(|_| key_map_bytes_max(memory))),
+        (MEMORY_FEATURE, memory.limit()),
+    ];
     let range = FeatureRange { min_level: 0, max_level: 1 };
     limits.into_iter().filter_map(move |(name, limit)| Some((format!("{name}{}", limit?), range)))
 }
 
 fn limit_of(broker: &BrokerImage, feature: &str) -> Option<usize> {
     broker.features.keys().find_map(|name| name.strip_prefix(feature)?.parse().ok())
+}
+
+/// Rejects a raised size that a broker's memory limit cannot honour. Any broker may get a topic's replicas.
+pub(super) fn check_settings(
+    image: &Image,
+    resource: &ConfigResource,
+    configs: &Configs,
+    existing: &Configs,
+) -> Result<(), CommandError> {
+    let only = match resource.kind {
+        ConfigResourceKind::Broker => resource.name.parse().ok().map(BrokerId),
+        ConfigResourceKind::Topic => None,
+        _ => return Ok(()),
+    };
+    for (name, feature) in SIZES {
+        let size = |configs: &Configs| configs.get(name)?.trim().parse::<usize>().ok();
+        let Some(bytes) = size(configs).filter(|bytes| Some(*bytes) > size(existing)) else {
+            continue;
+        };
+        if feature == BATCH_FEATURE && !is_promise(image, resource, bytes) {
+            continue;
+        }
+        let brokers = image.brokers().filter(|one| only.is_none_or(|id| id == one.id));
+        let limits = brokers.filter_map(|one| Some((limit_of(one, feature)?, one.id)));
+        if let Some((limit, broker)) = limits.min()
+            && bytes > limit
+        {
+            let other_way = match feature {
+                BATCH_FEATURE => ", or set message.max.bytes in its file",
+                _ => "",
+            };
+            let text = format!(
+                "{name}={bytes} is more than the memory limit of broker {broker} allows, which is {limit}. Raise \
+                 that limit{other_way}."
+            );
+            return Err(CommandError::new(ErrorCode::InvalidConfig, text));
+        }
+    }
+    Ok(())
+}
+
+/// Whether producers would count on this batch size. The largest value only means "no limit", and a mirror copies its
+/// source's value.
+fn is_promise(image: &Image, resource: &ConfigResource, bytes: usize) -> bool {
+    let is_mirrored = resource.kind == ConfigResourceKind::Topic
+        && image.topic_id(&resource.name).is_some_and(|id| {
+            image.mirror_topic_by_id(id).is_some_and(|entry| entry.state.is_copying())
+        });
+    bytes != i32::MAX as usize && !is_mirrored
 }
 
 /// The checks that apply to the result of a command.
@@ -278,6 +350,42 @@ mod tests {
         assert_eq!(run(cluster, with_value("a", 1_000)), Ok(()));
         assert_eq!(run(cluster, with_value("b", SHORT_VALUE_BYTES + 1)), FULL);
         assert_eq!(run(cluster, with_value("b", SHORT_VALUE_BYTES)), Ok(()));
+    }
+
+    #[test]
+    fn a_size_that_a_broker_cannot_hold_is_refused_by_name() {
+        use crate::command::{ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges};
+        let configs = |bytes: &str| vec![("max.message.bytes".to_owned(), Some(bytes.to_owned()))];
+        let create_with = |cluster: &mut TestCluster, name, bytes| {
+            let topics = vec![NewTopic { configs: configs(bytes), ..create(name) }];
+            outcomes(cluster, Command::CreateTopics(CreateTopics { topics, validate_only: false }))
+                .remove(0)
+        };
+        let alter = |cluster: &mut TestCluster, resource, name: &str, bytes: &str| {
+            let change =
+                ConfigChange { name: name.into(), op: ConfigOp::Set, value: Some(bytes.into()) };
+            let resources = vec![ResourceChanges { resource, changes: vec![change] }];
+            let command = IncrementalAlterConfigs { resources, validate_only: false };
+            match cluster.run(Command::IncrementalAlterConfigs(command)) {
+                Ok(CommandReply::ConfigsAltered(results)) => results[0].1.is_ok(),
+                other => panic!("{other:?}"),
+            }
+        };
+        let cluster = &mut TestCluster::default();
+        register(cluster, 1, "a release without limits");
+        assert_eq!(create_with(cluster, "old", "9000"), Ok(()));
+        register(cluster, 2, "headwater.batch.bytes.max=1000");
+        let refusal = create_with(cluster, "a", "1001").unwrap_err().to_string();
+        assert!(
+            refusal.contains("max.message.bytes=1001 is more than the memory limit of broker 1")
+        );
+        assert_eq!(create_with(cluster, "a", "1000"), Ok(()));
+        assert_eq!(create_with(cluster, "unlimited", "2147483647"), Ok(()));
+        let old = || ConfigResource::topic("old");
+        assert!(alter(cluster, old(), "retention.ms", "5"));
+        assert!(alter(cluster, old(), "max.message.bytes", "8000"));
+        assert!(!alter(cluster, old(), "max.message.bytes", "8001"));
+        assert!(!alter(cluster, ConfigResource::all_brokers(), "message.max.bytes", "1001"));
     }
 
     fn replicas_on(cluster: &TestCluster, id: i32) -> usize {

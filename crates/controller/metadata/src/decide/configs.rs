@@ -114,6 +114,12 @@ fn alter_all(
                 context.policy.configs.validate(resource, &planned.configs, &existing)?;
                 check_sizes(&planned.configs)?;
                 check_exists(out.image(), resource)?;
+                super::capacity::check_settings(
+                    out.image(),
+                    resource,
+                    &planned.configs,
+                    &existing,
+                )?;
                 tiers::check_level(out.image(), &planned.configs)?;
                 admission::check_level(out.image(), &planned.configs)?;
                 if resource.kind == ConfigResourceKind::Topic

@@ -1,7 +1,7 @@
 //! Creating topics.
 
 use super::admission::{self, Admission, TopicState};
-use super::capacity::Room;
+use super::capacity::{Room, check_settings};
 use super::configs::ElectionRules;
 use super::extensions::{balancer, dead_letters, growth, tiers};
 use super::placement::Placer;
@@ -41,6 +41,8 @@ pub(super) fn create(
             plan(&before, topic, context, &mut placer)
         };
         let result = result.and_then(|plan| {
+            let resource = ConfigResource::topic(topic.name.as_str());
+            check_settings(&before, &resource, plan.state().configs, &Configs::new())?;
             // A violated rule is the better explanation, because the client can act on it.
             let left = room.after(&topic.name, &plan.partitions).or_else(|full| {
                 admission.check(&before, &topic.name, None, plan.state(), context).and(Err(full))

@@ -67,6 +67,33 @@ fn a_memory_limit_leaves_room_for_the_largest_message() {
 }
 
 #[test]
+fn a_size_in_the_file_is_lowered_to_what_the_limit_can_hold_and_described_so() {
+    use crate::config::{describe_broker, describe_topic, lowered_settings};
+    const REQUEST: &str = "socket.request.max.bytes";
+    let with = |name, value| Broker::new(&[("memory.limit.bytes", "268435456"), (name, value)]);
+    let request = |broker: &Broker| BrokerConfig::resolve(broker.layers()).socket_request_max_bytes;
+    let reported = |broker: &Broker| {
+        let set = lowered_settings(broker.layers()).into_iter().filter(|one| one.is_set);
+        set.map(|one| one.name).collect::<Vec<_>>()
+    };
+    let (stock, usual) = (with(REQUEST, "104857600"), request(&with("num.partitions", "1")));
+    assert_eq!((request(&stock), reported(&stock)), (usual, vec![REQUEST]));
+    let described = describe_broker(stock.layers()).into_iter().find(|one| one.name == REQUEST);
+    assert_eq!(described.unwrap().value, Some(usual.to_string()));
+
+    let chosen = with(REQUEST, "30000000");
+    assert_eq!((request(&chosen), reported(&chosen)), (30_000_000, vec![]));
+    assert_eq!(request(&with(REQUEST, "200000000")), 52 << 20);
+
+    let messages = with("message.max.bytes", "90000000");
+    assert_eq!((request(&messages), reported(&messages)), (52 << 20, vec!["message.max.bytes"]));
+    let mut of_topic = describe_topic(messages.layers(), &Overrides::new()).into_iter();
+    let inherited = of_topic.find(|one| one.name == "max.message.bytes").unwrap().value;
+    assert_eq!(inherited, Some(((52 << 20) - (512 << 10)).to_string()));
+    assert_eq!(lowered_settings(Broker::new(&[(REQUEST, "2000000000")]).layers()), []);
+}
+
+#[test]
 fn a_negative_replica_fetch_wait_counts_as_zero() {
     let broker = Broker::new(&[("replica.fetch.wait.max.ms", "-1")]);
     assert_eq!(BrokerConfig::resolve(broker.layers()).replica_fetch_wait_max_ms, 0);
