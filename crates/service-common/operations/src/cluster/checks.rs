@@ -110,6 +110,14 @@ checks! {
             remedy: "check the network between them, and the broker's address for the inter-broker listener in \
                 advertised.listeners",
         }
+        CLOCK_SKEW: Warning {
+            kind: "clock_skew",
+            message: "brokers whose system clock is wrong",
+            details: "The difference does not count as age, so nothing expires early. If two brokers name each \
+                other, either clock may be wrong. A single broker reports a jump of its clock for an hour.",
+            remedy: "check the machine's time, for example with `timedatectl`, and turn on NTP. The broker needs no \
+                restart. See \"Clocks\" in docs/operating/cluster.md",
+        }
         VOTER_DOWN: Warning {
             kind: "voter_down",
             message: "voters that are down or behind",

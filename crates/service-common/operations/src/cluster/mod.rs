@@ -5,6 +5,7 @@ pub mod brokers;
 mod causes;
 mod certificates;
 pub mod checks;
+mod clocks;
 mod disks;
 pub mod drain;
 mod findings;

@@ -54,6 +54,7 @@ impl Survey {
             causes.chain(self.of_whole_cluster()).chain(self.outages()).chain(self.warnings());
         let all = all
             .chain([super::leaders::finding(&self.reports), links::finding(self)])
+            .chain([super::clocks::finding(&self.reports)])
             .chain(sites::findings(self))
             .chain(tiers::findings(&self.tier))
             .chain([tiers::backup_finding(&self.tier)])

@@ -106,6 +106,15 @@ groups:
           summary: "{{ $labels.logdirectory }} of {{ $labels.instance }} is full"
           description: "It takes no records. Delete topics or records, shorten retention, or add space. No restart is needed."
 
+      - alert: HeadwaterClockSkew
+        expr: |
+          headwater_clock_skew_seconds{job="${JOB}"} != 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The system clock of {{ $labels.instance }} is wrong by {{ $value }} s"
+          description: "Nothing expires early because of it. Check the machine's time, and turn on NTP."
+
       - alert: HeadwaterTooManyProducerIds
         expr: |
           kafka_server_replicamanager_produceridcount{job="${JOB}"} / headwater_producer_ids_max{job="${JOB}"} > 0.8

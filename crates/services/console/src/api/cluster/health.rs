@@ -114,6 +114,7 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "certificate_expiring"
         | "certificate_not_reloaded"
         | "certificate_rejected"
+        | "clock_skew"
         | "cordoned"
         | "disk_filling"
         | "disk_full"
