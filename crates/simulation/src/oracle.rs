@@ -2,6 +2,7 @@
 //! clients' history, and the violations.
 
 mod cluster;
+mod time;
 
 use crate::agenda::{MS, Micros};
 use crate::claims::Claims;
@@ -29,7 +30,7 @@ pub enum TopicKind {
     Stable,
     /// The topic loses its oldest records to DeleteRecords requests.
     Trimmed,
-    /// The topic loses its oldest records to retention.
+    /// The topic loses its oldest records to `retention.bytes`.
     Aging,
     /// Compaction removes all but the newest record of each key.
     Compacted,
@@ -37,11 +38,13 @@ pub enum TopicKind {
     Passing,
     /// The topic may lose records: its only copy may be damaged, or discarded in an unclean election.
     Victim,
+    /// The topic takes the broker's retention, which is short.
+    Expiring,
 }
 
 impl TopicKind {
-    /// All kinds.
-    pub const ALL: [Self; 6] =
+    /// The kinds that every ordinary run has.
+    pub const COMMON: [Self; 6] =
         [Self::Stable, Self::Trimmed, Self::Aging, Self::Compacted, Self::Passing, Self::Victim];
 
     /// The name prefix of topics of this kind.
@@ -53,7 +56,13 @@ impl TopicKind {
             Self::Compacted => "compacted",
             Self::Passing => "passing",
             Self::Victim => "victim",
+            Self::Expiring => "expiring",
         }
+    }
+
+    /// Whether retention advances the log start offset of topics of this kind.
+    pub fn has_retention(self) -> bool {
+        matches!(self, Self::Aging | Self::Expiring)
     }
 
     /// Whether topics of this kind never advance their log start offset.
@@ -66,7 +75,7 @@ impl TopicKind {
     pub fn of(name: &str) -> Option<Self> {
         let (prefix, _) =
             name.split_once('-').filter(|(_, number)| number.parse::<u32>().is_ok())?;
-        Self::ALL.into_iter().find(|kind| kind.prefix() == prefix)
+        Self::COMMON.into_iter().chain([Self::Expiring]).find(|kind| kind.prefix() == prefix)
     }
 }
 
@@ -176,6 +185,7 @@ pub struct Oracle {
     /// The last time that a transaction coordinator moved to another broker while the machines' wall clocks were
     /// skewed.
     skewed_move_at: Option<Micros>,
+    times: time::Times,
     lossy: BTreeSet<Key>,
     invariants: Invariants,
     program_records: KeptRecords,
@@ -305,6 +315,7 @@ impl Oracle {
 
     /// Notes that the partition's records before offset `below` may be deleted from now on.
     pub fn trimmed(&mut self, key: Key, below: i64) {
+        self.check_expired(key, below);
         self.history.deleted_below(key, Offset(below));
     }
 

@@ -5,6 +5,7 @@ mod cluster;
 mod long;
 mod programs;
 mod shares;
+mod time;
 #[cfg(feature = "cluster")]
 mod users;
 
@@ -71,6 +72,8 @@ pub struct Plan {
     pub producer_programs: Vec<ProgramPlan>,
     /// The simulated applications that consume with `headwater-consumer`.
     pub consumer_programs: Vec<ConsumerPlan>,
+    /// Whether records get old and future timestamps.
+    pub has_odd_timestamps: bool,
     /// The faults to inject.
     pub faults: Vec<Fault>,
 }
@@ -105,11 +108,12 @@ impl Plan {
     /// A broker's configuration is refused, which is a bug.
     pub fn draw_with_machines(seed: u64, machines: usize) -> Result<Self, ServerConfigError> {
         let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
+        let mut settings = time::settings(seed, machines);
         if !Random::named(seed, "expiry").per_mille(EXPIRY_PER_MILLE) {
-            return Self::draw_with(seed, machines, cluster, &[]);
+            return Ok(Self::draw_with(seed, machines, cluster, &settings)?.with_time());
         }
-        let often = [("offsets.retention.check.interval.ms".to_owned(), "500".to_owned())];
-        let plan = Self::draw_with(seed, machines, cluster, &often)?;
+        settings.push(("offsets.retention.check.interval.ms".to_owned(), "500".to_owned()));
+        let plan = Self::draw_with(seed, machines, cluster, &settings)?.with_time();
         // Leave out group members and consumers. In this run an empty group may expire and restart its generations,
         // which the membership checks cannot handle.
         Ok(Self { members: Vec::new(), consumer_programs: Vec::new(), tellers: 3, ..plan })
@@ -179,7 +183,7 @@ impl Plan {
             delay: random.between(50, 2 * MS),
             split_per_mille: *random.pick(&[0, 10, 300]).unwrap_or(&10),
         };
-        let topics = TopicKind::ALL.map(|kind| {
+        let topics = TopicKind::COMMON.map(|kind| {
             let most = if kind == TopicKind::Stable { 4 } else { 2 };
             (kind, u32::try_from(random.between(1, most + 1)).unwrap_or(1))
         });
@@ -241,6 +245,7 @@ impl Plan {
             members,
             tellers: *Random::named(seed, "tellers").pick(&[0, 1, 3, 3]).unwrap_or(&0),
             slowdown: 1,
+            has_odd_timestamps: false,
             seed,
             heals_at,
             machines: all,
@@ -297,8 +302,9 @@ fn draw_faults(
     let mut faults = faults::draw(seed, machines, FAULTS_START, until);
     if let Some(cluster) = cluster {
         faults.extend(faults::scenes(seed, machines, cluster.session, FAULTS_START..until));
-        faults.sort_by_key(|fault| fault.at);
     }
+    faults.extend(time::wrong_clock(seed, machines, FAULTS_START..until));
+    faults.sort_by_key(|fault| fault.at);
     let hazard = hazard_of(cluster);
     let survivable = |fault: Fault| match fault.kind {
         // Always keep the last three machines as voters, because a quorum of two cannot survive the loss of one.

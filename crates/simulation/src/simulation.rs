@@ -155,6 +155,7 @@ impl Simulation {
         let stream = |label: &str| Random::named(seed, label);
         let count = plan.machines.len().max(1);
         let mut oracle = Oracle::new(count);
+        oracle.record_time_plan(&plan);
         let mut grace_period = GRACE_PERIOD;
         let mut queue = EventQueue::default();
         if let Some(cluster) = &plan.cluster {
@@ -193,7 +194,7 @@ impl Simulation {
         }
         if plan.tellers > 0 {
             add(Box::<Auditor>::default());
-            add(Box::<OneShotProducer>::default());
+            add(Box::new(OneShotProducer::new(plan.expires_producers())));
         }
         for program in &plan.producer_programs {
             let mut random = stream(&format!("client {}", clients.len()));
@@ -658,6 +659,7 @@ impl Simulation {
     /// Checks a broker's event. A broker must not report damage that no fault has caused.
     fn check_node_event(&mut self, id: MachineId, event: &NodeEvent) {
         match event {
+            NodeEvent::ClockSkew(Some(_)) => self.oracle.count("wrong clocks reported"),
             NodeEvent::TransactionFenced { .. } => self.oracle.count("transactions fenced"),
             NodeEvent::TransactionTimedOut { .. } => self.oracle.count("transactions timed out"),
             NodeEvent::LogDiscarded { replica, reason: DiscardReason::Damaged } => {

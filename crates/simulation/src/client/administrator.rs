@@ -185,6 +185,10 @@ impl Administrator {
             // Turn retention off for this topic, because it must keep its oldest records even if the user configured a
             // short default retention.
             configs.extend(["retention.ms", "retention.bytes"].map(|name| (name, "-1".to_owned())));
+        } else if TopicKind::of(name) == Some(TopicKind::Expiring) {
+            configs.push(("segment.ms", "3000".to_owned()));
+        } else {
+            configs.extend(context.oracle.endless_retention());
         }
         if TopicKind::of(name) == Some(TopicKind::Aging) {
             configs.push(("retention.bytes", (self.plan.segment_bytes * 3).to_string()));
@@ -215,7 +219,7 @@ impl Administrator {
     }
 
     fn configure(&self, context: &mut WorkloadContext<'_>) -> bool {
-        let kind = TopicKind::ALL.get(usize::try_from(context.random.below(4)).unwrap_or(0));
+        let kind = TopicKind::COMMON.get(usize::try_from(context.random.below(4)).unwrap_or(0));
         let Some(name) = kind.and_then(|kind| pick_topic(*kind, context)) else { return false };
         let is_compacted = kind == Some(&TopicKind::Compacted);
         let mut change = match context.random.below(if is_compacted { 6 } else { 4 }) {

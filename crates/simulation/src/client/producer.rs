@@ -29,8 +29,6 @@ const RETRY_MS: u64 = 100;
 /// The share of a plain producer's requests, per mille, that go to an arbitrary broker, such as a follower or a deposed
 /// leader.
 const STRAY_PER_MILLE: u64 = 30;
-/// The wall-clock time at the start of a simulation, in ms. Record timestamps are based on it.
-const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 
 /// The settings of a producer.
 #[derive(Clone, Copy, Debug)]
@@ -96,6 +94,7 @@ struct Batch {
     bytes: Bytes,
     sent: bool,
     sent_at: Micros,
+    created_at: Micros,
 }
 
 impl Producer {
@@ -171,9 +170,9 @@ impl Producer {
             epoch,
             base_sequence: target.next_sequence,
         });
-        let now_ms = BEGIN_WALL_MS + i64::try_from(context.now() / MS).unwrap_or(0);
-        let Some(bytes) = batch(first, count, now_ms, stamp) else { return };
         let key = target.partition.key;
+        let timestamp_ms = context.oracle.timestamp_ms(key, first);
+        let Some(bytes) = batch(first, count, timestamp_ms, stamp) else { return };
         let micros =
             (first..first + count).map(|value| Micro::Send { key, value: Value(value), weak });
         let mut operation = Operation { micros: micros.collect(), ..Operation::default() };
@@ -190,6 +189,7 @@ impl Producer {
             bytes,
             sent: false,
             sent_at: 0,
+            created_at: context.now(),
         });
         self.send(index, context);
     }
@@ -353,6 +353,8 @@ impl Producer {
                 let offsets = (0..batch.count).map(|nth| told.map(|base| base + offset_of(nth)));
                 let seen = offsets.map(|offset| Seen::Sent(offset.map(Offset))).collect();
                 if let (true, Some(base)) = (strong, told) {
+                    let Partition { key, kind, .. } = target.partition;
+                    context.oracle.record_arrival(key, kind, base, batch.created_at);
                     context
                         .oracle
                         .record_acknowledged(target.partition.key, base + offset_of(batch.count));

@@ -291,7 +291,7 @@ impl Reader {
             return context.wake_after_ms(RETRY_MS);
         };
         state.out_of_range = false;
-        if state.partition.kind == TopicKind::Aging {
+        if state.partition.kind.has_retention() {
             context.oracle.trimmed(key, partition.offset);
         }
         if partition.offset > state.position || state.partition.kind == TopicKind::Victim {
@@ -385,7 +385,7 @@ impl Reader {
             });
         }
         context.oracle.committed(key, data.high_watermark);
-        if kind == TopicKind::Aging {
+        if kind.has_retention() {
             context.oracle.trimmed(key, data.log_start_offset);
         }
         let bytes = match data.records.map(headwater_protocol::wire::Records::into_memory) {

@@ -1,7 +1,7 @@
 //! A machine's clocks, which differ from the true time by an offset and a drift.
 
 use crate::agenda::Micros;
-use headwater_node::Now;
+use headwater_node::{Node, Now};
 
 /// The approximate wall time at the start of a simulation, in ms since 1970.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
@@ -34,6 +34,11 @@ impl Clock {
             wall_ms: BEGIN_WALL_MS.saturating_add(own_ms).saturating_add(self.offset_ms),
             monotonic_ms: u64::try_from(own_ms).unwrap_or(0).saturating_add(1),
         }
+    }
+
+    /// The time that a shell gives to `node`: this clock's reading, corrected by the node's steady clock.
+    pub(crate) fn steady(&self, node: &Node, now: Micros) -> Now {
+        node.clock().read(self.now(now))
     }
 
     /// Converts a time on this machine's drifting monotonic clock to simulation time. Adds 1 ms, so that the result is

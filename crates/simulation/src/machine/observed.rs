@@ -94,7 +94,8 @@ impl Machine {
     /// The state of a replica's log, if this broker leads the partition and its disk has not failed. Call this only for
     /// an open log, because the call would open a closed one as a side effect.
     pub(crate) fn led_log(&self, replica: &Partition, now: Micros) -> Option<LedLog> {
-        let seen = replica.with_log(LeaderEpoch::NONE, self.clock.now(now), |view| {
+        let now = self.clock.steady(self.node()?, now);
+        let seen = replica.with_log(LeaderEpoch::NONE, now, |view| {
             view.log.failure().is_none().then(|| LedLog {
                 epoch: view.epoch,
                 latest_epoch: view.log.latest_epoch(),

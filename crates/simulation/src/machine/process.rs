@@ -180,6 +180,7 @@ impl Process {
             quorum: metadata_lag.clone(),
             seed: random.draw(),
         }));
+        node.start_clock(clock.now(now), Arc::default());
         let options = ControllerOptions {
             disk: shared,
             log_folder: server.metadata_log_dir.clone(),
@@ -199,7 +200,7 @@ impl Process {
             security_protocol: SecurityProtocol::Plaintext,
         }];
         if server.names_other_controllers() {
-            let local_now = clock.now(now);
+            let local_now = clock.steady(&node, now);
             let context = &mut MemberContext {
                 node: &node,
                 now,
@@ -215,7 +216,7 @@ impl Process {
         }
         let seed = random.draw();
         let mut environment =
-            ControllerEnvironment::new(&node, clock.now(now), &mut random, &mut out);
+            ControllerEnvironment::new(&node, clock.steady(&node, now), &mut random, &mut out);
         let mut controller =
             Driver::open(options, seed, &mut environment).map_err(|error| error.to_string())?;
         let incarnation = Uuid::from_random(environment.random().bytes());
@@ -401,7 +402,7 @@ impl Process {
         while let Some(slots) = side.worker.connection(id) {
             match connection.next_frame(|frame| slots.may_begin(frame)) {
                 Ok(Some(frame)) => {
-                    let now = clock.now(now);
+                    let now = clock.steady(&self.node, now);
                     let handled =
                         side.worker.handle_frame(&self.node, id, frame, now, &mut self.out);
                     if handled.is_err() {
@@ -462,13 +463,13 @@ impl Process {
                 step.tasks.push((TICK_EVERY, todo))
             }
             ScheduledTask::Tick => {
-                self.node.tick(clock.now(now), &mut self.out);
+                self.node.tick(clock.steady(&self.node, now), &mut self.out);
                 step.events = self.node.take_events();
                 step.tasks.push((TICK_EVERY, ScheduledTask::Tick));
             }
             ScheduledTask::Housekeeping => {
                 let node = Arc::clone(&self.node);
-                let local_now = clock.now(now);
+                let local_now = clock.steady(&self.node, now);
                 let failures = Arc::clone(&self.failures);
                 let errand: BackgroundTask = Box::new(move |out| {
                     let failed = node.run_housekeeping(local_now, out);
@@ -504,9 +505,11 @@ impl Process {
                 }
             }
             ScheduledTask::Attend(partition) => {
-                self.node.poll_groups(partition, clock.now(now), &mut self.out);
+                self.node.poll_groups(partition, clock.steady(&self.node, now), &mut self.out);
             }
-            ScheduledTask::Due(due) => self.node.run_timer(due, clock.now(now), &mut self.out),
+            ScheduledTask::Due(due) => {
+                self.node.run_timer(due, clock.steady(&self.node, now), &mut self.out)
+            }
             ScheduledTask::ControllerTick => self.with_member(clock, now, step, Member::tick),
             ScheduledTask::ControllerJob(job) => {
                 self.with_member(clock, now, step, |member, context| member.run_job(job, context));
@@ -517,7 +520,7 @@ impl Process {
                 });
             }
             ScheduledTask::Replicate(leader) => {
-                self.node.replicate(leader, clock.now(now), &mut self.out);
+                self.node.replicate(leader, clock.steady(&self.node, now), &mut self.out);
             }
             ScheduledTask::Peer(key) => {
                 self.peer_timers.retain(|_, at| *at > now);
@@ -534,7 +537,7 @@ impl Process {
         side.mail_due = false;
         let mut ready = Vec::new();
         while let Some((ticket, wake)) = side.mailbox.pop_front() {
-            let local_now = clock.now(now);
+            let local_now = clock.steady(&self.node, now);
             ready.extend(side.worker.handle_wake(
                 &self.node,
                 ticket,
@@ -552,7 +555,7 @@ impl Process {
     fn expire(&mut self, index: usize, clock: &Clock, now: Micros, step: &mut Step) {
         let Some(side) = self.workers.get_mut(index) else { return };
         side.deadline.take_if(|at| *at <= now);
-        let local_now = clock.now(now);
+        let local_now = clock.steady(&self.node, now);
         let mut ready = Vec::new();
         while let Some(ticket) = side.worker.pop_expired(local_now) {
             let wake = Wake::Deadline;
@@ -583,8 +586,12 @@ impl Process {
                 member.process_pending(context);
             });
         };
-        let mut environment =
-            ControllerEnvironment::new(&self.node, clock.now(now), &mut self.random, &mut self.out);
+        let mut environment = ControllerEnvironment::new(
+            &self.node,
+            clock.steady(&self.node, now),
+            &mut self.random,
+            &mut self.out,
+        );
         let outcome = match controller.stalled() {
             Some(_) => controller.retry(&mut environment),
             None => {

@@ -25,7 +25,8 @@ impl Plan {
     /// A generated broker config is invalid, which is a bug.
     pub fn draw_for_share_group(seed: u64, machines: usize) -> Result<Self, ServerConfigError> {
         let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
-        let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let mut settings = super::time::clock_settings(machines);
+        settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let mut plan = Self::draw_with(seed, machines, cluster, &settings)?;
         plan.admin.topics = vec![(TopicKind::Stable, 1), (TopicKind::Passing, 1)];
         plan.producers.truncate(1);

@@ -93,6 +93,7 @@ impl Simulation {
             let Some(replica) = view.partitions.get(&partition.id) else { continue };
             let status = replica.status();
             let Some(ends) = status.ends else { continue };
+            self.oracle.check_replica_start(partition.id, ends.log_start.0);
             let is_leader = status.is_leader && !status.is_damaged;
             let led = is_leader.then(|| self.observe_leader(id, partition, replica, now)).flatten();
             let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);

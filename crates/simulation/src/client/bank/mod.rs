@@ -38,7 +38,7 @@ const IDS: [&str; 2] = ["teller-alone", "teller-shared"];
 const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
 
 /// How far record timestamps lie in the past, in ms, as in a program that processes old events. This exceeds
-/// `producer.id.expiration.ms`, so only an open transaction keeps a teller's producer id from expiring.
+/// the default `producer.id.expiration.ms`, which must not matter.
 const EVENT_AGE_MS: i64 = 2 * 24 * 60 * 60 * 1_000;
 
 /// Each transfer commits its own number as the group's offset for both of these partitions. The second may also hold a

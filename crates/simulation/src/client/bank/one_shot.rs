@@ -21,7 +21,7 @@ const PARTITION: i32 = 0;
 const PAUSE_MS: u64 = 10 * RETRY_MS;
 
 /// A producer that writes one record, and then waits for its producer id to expire.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct OneShotProducer {
     stage: Stage,
     /// The number of write attempts. Each uses a new producer id, because a partition accepts the same batch again once
@@ -30,15 +30,20 @@ pub struct OneShotProducer {
     is_in_flight: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    #[default]
     Writing,
     AwaitingExpiry,
     Done,
 }
 
 impl OneShotProducer {
+    /// Creates the producer. It does nothing unless idle producers expire during the run.
+    pub fn new(do_producers_expire: bool) -> Self {
+        let stage = if do_producers_expire { Stage::Writing } else { Stage::Done };
+        Self { stage, attempts: 0, is_in_flight: false }
+    }
+
     /// Sends the current stage's request. Returns `Some(true)` if it was sent.
     fn send(&mut self, context: &mut WorkloadContext<'_>) -> Option<bool> {
         route_to_leader(PARTITION, context).then_some(())?;

@@ -270,12 +270,14 @@ impl Teller {
             Step::Create => {
                 let copies = self.hazard.map_or(1, Hazard::copies_min).to_string();
                 let replicas = context.oracle.machines().min(3);
+                let mut configs = vec![("min.insync.replicas", copies)];
+                configs.extend(context.oracle.endless_retention());
                 send_request(
                     &create_topics_request(
                         TOPIC,
                         PARTITIONS.unsigned_abs().into(),
                         replicas,
-                        vec![("min.insync.replicas", copies)],
+                        configs,
                     ),
                     7,
                     context,

@@ -24,8 +24,6 @@ use std::time::Duration;
 
 use super::connections::PooledConnection;
 
-/// The wall-clock time at the start of a simulation, in ms. Record timestamps are based on it.
-const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 /// The tolerance for an outcome that is reported after its deadline. It is needed because the clients measure time in
 /// whole milliseconds.
 const SLACK: Micros = 5 * MS;
@@ -285,10 +283,10 @@ impl ProducerProgram {
             .partition(partition.index)
             .key(&key[..])
             .value(&content[..]);
-        let now_ms = BEGIN_WALL_MS + i64::try_from(context.now / MS).unwrap_or(0);
+        let timestamp_ms = context.oracle.timestamp_ms(partition.key, *value);
         let token = self.next_batch;
         let opening = || Opening { token, now_ms: context.now / MS };
-        match self.core.push(&record, now_ms, opening) {
+        match self.core.push(&record, timestamp_ms, opening) {
             Ok(accepted) => {
                 self.next_batch += u64::from(accepted.token == token);
                 let weak = self.plan.acks != Acks::All || partition.kind == TopicKind::Victim;

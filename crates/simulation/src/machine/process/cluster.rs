@@ -108,7 +108,7 @@ impl Process {
     ) {
         let Controller::Member(member) = &mut self.controller else { return };
         let (node, told, random, out) =
-            (&*self.node, clock.now(now), &mut self.random, &mut self.out);
+            (&*self.node, clock.steady(&self.node, now), &mut self.random, &mut self.out);
         act(member, &mut MemberContext { node, now, local_now: told, random, out, step });
         self.metadata_lag.update(member);
         let answers = member.take_results();
@@ -147,8 +147,11 @@ impl Process {
 
     /// Whether a delay on this connection to another broker can delay the requests that this broker serves. False for
     /// the `Reports` connection: if a message on it is lost, the follower's next fetch carries the same information.
+    /// No request waits for `Clocks`.
     pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
-        self.peers.key_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
+        self.peers.key_of(pipe).is_some_and(|(_, purpose)| {
+            !matches!(purpose, PeerConnection::Reports | PeerConnection::Clocks)
+        })
     }
 
     /// Handles an established connection to another machine.
@@ -209,7 +212,12 @@ impl Process {
     }
 
     fn handle_response(&mut self, (request, response): Completed, clock: &Clock, now: Micros) {
-        self.node.handle_peer_response(request.id, response, clock.now(now), &mut self.out);
+        self.node.handle_peer_response(
+            request.id,
+            response,
+            clock.steady(&self.node, now),
+            &mut self.out,
+        );
     }
 
     /// Handles a connection that the peer has closed or refused.

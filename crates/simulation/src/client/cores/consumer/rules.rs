@@ -3,7 +3,6 @@
 use super::{Activity, ConsumerProgram, OPERATION_TIME_MAX, PendingCommit, partition_of};
 use crate::client::cores::{Program, ProgramContext};
 use crate::invariants::Observation;
-use crate::oracle::TopicKind;
 use headwater_consumer::TopicPartition;
 use headwater_consumer::internal::core::{CommitOffsets, Outcome};
 use headwater_protocol::messages::fetch::FetchResponse;
@@ -92,7 +91,7 @@ impl ConsumerProgram {
                 if partition.high_watermark >= 0 {
                     context.oracle.committed(key, partition.high_watermark);
                 }
-                if kind == TopicKind::Aging && partition.log_start_offset >= 0 {
+                if kind.has_retention() && partition.log_start_offset >= 0 {
                     context.oracle.trimmed(key, partition.log_start_offset);
                 }
             }
