@@ -5,7 +5,7 @@
 use crate::wire::{EncodeError, Reader, TaggedFields, Writer};
 use bytes::Bytes;
 
-/// The tag of [`NodeMemory`] in the response, and of [`Holders`] in the request.
+/// The tag of [`NodeMemory`] in the response. An empty field with this tag in the request asks for it.
 const MEMORY_TAG: u32 = 10_700;
 
 /// A budget or the pool is almost full from this share on.
@@ -14,15 +14,6 @@ const ALMOST_FULL_PERCENT: u128 = 80;
 /// A refusal is recent for so long.
 pub const RECENT_REFUSAL_S: u64 = 300;
 
-/// The budgets whose largest holders a request asks for. A broker must walk through a budget's state to find them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holders {
-    /// Only the budgets that are almost full or have refused recently.
-    OfShortBudgets,
-    /// All budgets.
-    OfAllBudgets,
-}
-
 /// The memory of a broker's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeMemory {
@@ -30,7 +21,7 @@ pub struct NodeMemory {
     pub limit_bytes: Option<u64>,
     /// `None` if the operating system does not tell.
     pub resident_bytes: Option<u64>,
-    /// The part of the limit that the budgets share.
+    /// The size to which the budgets together could grow now.
     pub pool_bytes: Option<u64>,
     /// The part of the pool that is taken.
     pub pool_used_bytes: u64,
@@ -47,36 +38,29 @@ pub struct BudgetMemory {
     pub used_bytes: u64,
     /// The size to which it could grow now. `None` if nothing bounds it.
     pub ceiling_bytes: Option<u64>,
-    /// The name of the setting that can give it a fixed maximum.
+    /// The setting that has fixed its ceiling.
     pub setting: Option<String>,
-    /// That maximum, if the operator has set it.
-    pub setting_bytes: Option<u64>,
     /// The refusals since the process started.
     pub refusals: u64,
     /// The time since the last one.
     pub refused_ago_s: Option<u64>,
-    /// Whether a shortage only makes its work slower, as with a cache.
+    /// Whether its work waits or makes do with less at the ceiling.
     pub is_elastic: bool,
     /// The largest holders with their bytes, the largest first.
     pub holders: Vec<(String, u64)>,
 }
 
-impl Holders {
-    /// Asks for [`NodeMemory`] in the fields of a request.
-    pub fn add_to(self, fields: &mut TaggedFields) {
-        fields.insert(MEMORY_TAG, Bytes::from(vec![u8::from(self == Self::OfAllBudgets)]));
-    }
-
-    /// Reads it from the fields of a request. `None` if that does not ask for [`NodeMemory`].
-    pub fn find_in(fields: &TaggedFields) -> Option<Self> {
-        match fields.get(MEMORY_TAG)?.first() {
-            Some(1) => Some(Self::OfAllBudgets),
-            _ => Some(Self::OfShortBudgets),
-        }
-    }
-}
-
 impl NodeMemory {
+    /// Asks for it in the fields of a request.
+    pub fn request(fields: &mut TaggedFields) {
+        fields.insert(MEMORY_TAG, Bytes::new());
+    }
+
+    /// Whether the fields of a request ask for it.
+    pub fn is_requested(fields: &TaggedFields) -> bool {
+        fields.get(MEMORY_TAG).is_some()
+    }
+
     /// Whether the budgets together have taken 80 % of the pool.
     pub fn is_almost_full(&self) -> bool {
         is_almost_full(self.pool_used_bytes, self.pool_bytes)
@@ -117,7 +101,7 @@ impl BudgetMemory {
 
     /// Whether it has refused a client within [`RECENT_REFUSAL_S`].
     pub fn has_refused_recently(&self) -> bool {
-        !self.is_elastic && self.refused_ago_s.is_some_and(|ago_s| ago_s < RECENT_REFUSAL_S)
+        self.refused_ago_s.is_some_and(|ago_s| ago_s < RECENT_REFUSAL_S)
     }
 
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
@@ -125,7 +109,6 @@ impl BudgetMemory {
         write_number(writer, Some(self.used_bytes));
         write_number(writer, self.ceiling_bytes);
         writer.string(self.setting.as_deref().unwrap_or_default())?;
-        write_number(writer, self.setting_bytes);
         write_number(writer, Some(self.refusals));
         write_number(writer, self.refused_ago_s);
         writer.bool(self.is_elastic);
@@ -143,7 +126,6 @@ impl BudgetMemory {
             used_bytes: read_number(reader)??,
             ceiling_bytes: read_number(reader)?,
             setting: Some(read_text(reader)?).filter(|name| !name.is_empty()),
-            setting_bytes: read_number(reader)?,
             refusals: read_number(reader)??,
             refused_ago_s: read_number(reader)?,
             is_elastic: reader.bool().ok()?,
@@ -191,7 +173,6 @@ mod tests {
             used_bytes: 5,
             ceiling_bytes: Some(6),
             setting: Some("a.b".into()),
-            setting_bytes: Some(7),
             refusals: 8,
             refused_ago_s: Some(0),
             is_elastic: true,

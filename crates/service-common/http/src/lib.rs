@@ -25,11 +25,12 @@
 //! authentication and size. A listener that other machines can reach starts only with authentication, or if it is
 //! declared open. A service that gives the server a table of its routes has them checked against the cluster's ACLs:
 //! see the module `access`. The module `memory` bounds the memory of parsed bodies, `waiting` that of
-//! connections, and `memory_budget` that of a service's state.
+//! connections, and `budgets` that of a service's state. All count in the memory pool of the process.
 
 mod access;
 mod body;
 mod browsers;
+mod budgets;
 mod config;
 mod connection;
 mod endpoint;
@@ -42,7 +43,6 @@ mod kafka_login;
 mod limits;
 mod login;
 mod memory;
-mod memory_budget;
 mod metrics;
 mod peers;
 mod pieces;
@@ -69,6 +69,7 @@ pub use access::{
     Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
     topic_of_subject,
 };
+pub use budgets::{BATCH_BYTES, StoredState};
 pub use config::{log_warnings, unknown_settings, with_providers};
 pub use endpoint::Endpoint;
 pub use fault::{Fault, StartError};
@@ -77,7 +78,6 @@ pub use headwater_security::Principal;
 pub use headwater_security::acl::Operation;
 pub use login::NODE_LOGIN;
 pub use memory::{Estimate, Memory, Reservation, Tier};
-pub use memory_budget::{Charge, MemoryBudget, OverBudget};
 pub use peers::{PeerGroup, sender_of, set_sender};
 pub use pieces::Pieces;
 pub use ports::Ports;

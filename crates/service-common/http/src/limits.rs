@@ -18,6 +18,8 @@ pub(crate) const SMALL_COSTS_BYTES: usize = 16 << 20;
 pub(crate) const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The default of [`Limits::memory_bytes`] grows with the limit on a body, by this factor.
 const MEMORY_PER_BODY_BYTE: usize = 8;
+/// Under a memory limit, parsed requests can borrow up to this fraction of it.
+const BORROWED_FRACTION: usize = 4;
 const MEMORY_BYTES_MIN: i64 = 1 << 20;
 const MEMORY_BYTES_MAX: i64 = 1 << 40;
 /// An error keeps so much of a message that may quote a body.
@@ -32,6 +34,8 @@ pub(crate) const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The server looks for changed certificates and users this often.
 pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// The server measures the state of its service this often.
+pub(crate) const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest key store or JAAS file. A store with all public authorities has about 250 KiB.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -60,6 +64,10 @@ pub(crate) struct Gathering {
 
 /// The estimated memory of an idle connection. TLS takes as much again.
 pub(crate) const CONNECTION_BYTES: usize = 16 << 10;
+/// The estimated memory of a request that reserves none.
+pub(crate) const HANDLED_BYTES: usize = FREE_COST_BYTES;
+/// Beyond this number, idle connections borrow nothing, so that they never take all places.
+pub(crate) const BORROWING_CONNECTIONS_MAX: usize = Limits::DEFAULT.connections / 4 * 3;
 /// The input that a connection can hold outside the budget for bodies: a head and a small body.
 pub(crate) const INPUT_BYTES_MAX: usize = Limits::DEFAULT.head_bytes + SMALL_BODY_BYTES;
 /// The output that an unread streamed response holds.
@@ -104,8 +112,12 @@ pub(crate) struct Limits {
     pub body_bytes: usize,
     /// All bodies in memory together. `body_bytes <= bodies_bytes`.
     pub bodies_bytes: usize,
+    /// The bodies get so much whatever the pool has left, because the operator has set it.
+    pub assured_bodies_bytes: usize,
     /// The estimated memory of all parsed requests of the lowest tier. The other tiers get a part of this size.
     pub memory_bytes: usize,
+    /// The part of `memory_bytes` that requests need not borrow from the pool.
+    pub assured_memory_bytes: usize,
     /// The estimated memory of the schemas, connectors or SQL objects, if the operator has set it.
     pub state_bytes: Option<usize>,
     /// The time for a handshake, for the next whole head, and for a client to read on in an answer.
@@ -124,7 +136,9 @@ impl Limits {
         head_bytes: 64 << 10,
         body_bytes: 32 << 20,
         bodies_bytes: 128 << 20,
+        assured_bodies_bytes: 0,
         memory_bytes: 256 << 20,
+        assured_memory_bytes: 256 << 20,
         state_bytes: None,
         idle: Duration::from_secs(30),
         body_time: Duration::from_secs(60),
@@ -142,8 +156,8 @@ impl Limits {
         let usual = Limits::DEFAULT;
         let given_bytes: Option<usize> = given.value(BODY_BYTES);
         let body_bytes = given_bytes.unwrap_or(memory.cap(Budget::HttpBodies, usual.body_bytes));
-        let usual_bodies = memory.cap(Budget::HttpBodies, usual.bodies_bytes).max(body_bytes);
-        let bodies_bytes: usize = given.value(BODIES_BYTES).unwrap_or(usual_bodies);
+        let given_bodies: Option<usize> = given.value(BODIES_BYTES);
+        let bodies_bytes = given_bodies.unwrap_or(usual.bodies_bytes.max(body_bytes));
         if bodies_bytes < body_bytes {
             return Err(SettingsError(format!(
                 "{BODIES_BYTES} must be at least {BODY_BYTES}, which is {body_bytes}"
@@ -153,23 +167,24 @@ impl Limits {
         // The three tiers have nine quarters of this size together.
         let budget = memory.bytes(Budget::HttpRequests).map_or(usize::MAX, |bytes| bytes / 9 * 4);
         let for_given = given_bytes.map_or(0, |bytes| bytes.saturating_mul(MEMORY_PER_BODY_BYTE));
-        let usual_memory = usual_memory.min(budget.max(for_given));
+        let assured_memory = usual_memory.min(budget.max(for_given));
+        let borrowed = memory.limit().map_or(usize::MAX, |limit| limit / BORROWED_FRACTION);
+        let usual_memory = usual_memory.min(borrowed).max(assured_memory);
         let limit = |setting| given.value::<usize>(setting).filter(|limit| *limit > 0);
         let connections = [CONNECTIONS, CONNECTOR_CONNECTIONS].into_iter().filter_map(limit).min();
-        // Idle connections can take only half of the places.
-        let usual_connections =
-            memory.cap_count(Budget::HttpConnections, CONNECTION_BYTES / 2, usual.connections);
         Ok(Limits {
             head_bytes: given.value(HEAD_BYTES).unwrap_or(usual.head_bytes),
             body_bytes,
             bodies_bytes,
+            assured_bodies_bytes: given_bodies.or(given_bytes).unwrap_or(0),
             memory_bytes: given.value(MEMORY_BYTES).unwrap_or(usual_memory),
+            assured_memory_bytes: given.value(MEMORY_BYTES).unwrap_or(assured_memory),
             state_bytes: given.value(STATE_BYTES),
             idle: given.millis(IDLE).unwrap_or(usual.idle),
             body_time: given.millis(BODY_TIME).unwrap_or(usual.body_time),
             handler_time: given.millis(HANDLER_TIME).unwrap_or(usual.handler_time),
             stop_time: given.millis(STOP_TIME).unwrap_or(usual.stop_time),
-            connections: connections.unwrap_or(usual_connections),
+            connections: connections.unwrap_or(usual.connections),
             keeps_idle: connections.is_some(),
         })
     }
@@ -187,9 +202,11 @@ mod tests {
             Limits::within(&take_table(SETTINGS, &mut given).unwrap(), memory).unwrap()
         };
         let small = Memory::new(256 << 20, Servers::Both);
-        assert!(limits("other", small).memory_bytes < 16 << 20);
+        assert!(limits("other", small).assured_memory_bytes < 16 << 20);
+        assert_eq!(limits("other", small).memory_bytes, 64 << 20);
         let [with, without] =
             [small, Memory::default()].map(|it| limits("max.request.body.size", it));
-        assert_eq!((with.body_bytes, with.memory_bytes), (50_000_000, without.memory_bytes));
+        assert_eq!((with.body_bytes, with.assured_bodies_bytes), (50_000_000, 50_000_000));
+        assert_eq!([with.memory_bytes, with.assured_memory_bytes], [without.memory_bytes; 2]);
     }
 }

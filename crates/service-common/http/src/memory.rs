@@ -1,8 +1,8 @@
 //! Bounds the memory of parsed requests. A request reserves its estimated cost before it is parsed.
 //!
-//! The servers of a process share one pool for each [`Tier`]. Work that holds a reservation waits only for work of a lower
-//! tier, so services that call each other cannot deadlock. A pool serves its queue in order. It has a further share for
-//! small requests, so these never wait for large ones.
+//! The servers of a process share one queue for each [`Tier`]. Work that holds a reservation waits only for work of a lower
+//! tier, and each tier has memory that no other can take. So services that call each other cannot deadlock. Beyond that
+//! memory, a tier borrows from the pool. Each tier has a further queue for small requests, so these never wait for large ones.
 
 use crate::limits::{
     self, FREE_COST_BYTES, Limits, MEMORY_WAIT_MAX, SMALL_COST_BYTES, SMALL_COSTS_BYTES,
@@ -10,19 +10,19 @@ use crate::limits::{
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use headwater_client::internal::Page;
-use headwater_settings::{Budget, Memory as ProcessMemory};
+use headwater_settings::{Account, Budget, Charge, Pool};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 const TIERS: usize = 3;
 
-/// The pools of this process, by their setting.
-static POOLS: Mutex<BTreeMap<usize, Arc<Pools>>> = Mutex::new(BTreeMap::new());
+/// The queues of this process, by their settings.
+static QUEUES: Mutex<BTreeMap<(usize, usize), Tiers>> = Mutex::new(BTreeMap::new());
 
 /// The position of some work in a chain of calls. It may send large bodies only to work of a lower tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,57 +41,125 @@ pub type Estimate = fn(&str, &[u8]) -> (Tier, usize);
 /// A status and a message.
 type Rejection = (StatusCode, String);
 
-struct Pools {
-    low: Pool,
-    middle: Pool,
-    high: Pool,
+/// Clones are the same queues.
+#[derive(Clone)]
+struct Tiers {
+    low: Queues,
+    middle: Queues,
+    high: Queues,
 }
 
-/// A permit stands for one KiB.
-struct Pool {
-    bytes: usize,
-    /// The largest request that may use the small share.
-    small_cost_bytes: usize,
-    general: Arc<Semaphore>,
-    small: Arc<Semaphore>,
+#[derive(Clone)]
+struct Queues {
+    general: Arc<Queue>,
+    small: Arc<Queue>,
 }
 
-impl Pool {
-    fn new(bytes: usize) -> Pool {
-        let permits = |bytes: usize| Arc::new(Semaphore::new(bytes.div_ceil(1024)));
-        let small = ProcessMemory::of_process().cap_count(
-            Budget::SmallHttpRequests,
-            TIERS,
-            SMALL_COSTS_BYTES,
-        );
-        let small_cost_bytes = SMALL_COST_BYTES.min(small);
-        Pool { bytes, small_cost_bytes, general: permits(bytes), small: permits(small) }
+/// Serves requests in their order.
+struct Queue {
+    account: Account,
+    bytes_max: usize,
+    /// The part of `bytes_max` that it gets whatever the pool has left.
+    assured_bytes: usize,
+    /// The first waiting request holds this lock.
+    turn: tokio::sync::Mutex<()>,
+    /// It makes the check and the charge one step.
+    taking: Mutex<()>,
+    released: Notify,
+}
+
+impl Tiers {
+    fn new(pool: &Pool, limits: &Limits) -> Tiers {
+        let small = pool.memory().cap_count(Budget::SmallHttpRequests, TIERS, SMALL_COSTS_BYTES);
+        let [low, middle, high] = [4, 3, 2].map(|quarters| {
+            let [bytes_max, assured_bytes] =
+                [limits.memory_bytes, limits.assured_memory_bytes].map(|it| it / 4 * quarters);
+            let general = Queue::new(pool, bytes_max, assured_bytes);
+            Queues { general, small: Queue::new(pool, small, small) }
+        });
+        if limits.memory_bytes == limits.assured_memory_bytes {
+            for queue in [&low, &middle, &high].map(|it| [&it.general, &it.small]).as_flattened() {
+                queue.account.set_max(Some(queue.bytes_max), limits::MEMORY_BYTES.name);
+            }
+        }
+        Tiers { low, middle, high }
     }
 }
 
-fn permits(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
+impl Queues {
+    fn is_small(&self, bytes: usize) -> bool {
+        bytes <= SMALL_COST_BYTES.min(self.small.bytes_max)
+    }
 }
 
-/// One server's access to the pools, with its metrics.
-pub(crate) struct Account {
-    pools: Arc<Pools>,
+impl Queue {
+    fn new(pool: &Pool, bytes_max: usize, assured_bytes: usize) -> Arc<Queue> {
+        let (account, (turn, taking, released)) =
+            (pool.account(Budget::HttpRequests), Default::default());
+        Arc::new(Queue { account, bytes_max, assured_bytes, turn, taking, released })
+    }
+
+    /// Waits for earlier requests to end. It gives up if none is left, because the pool itself is short then.
+    async fn wait_for(self: &Arc<Self>, bytes: usize) -> Option<Grant> {
+        let _turn = self.turn.lock().await;
+        loop {
+            let (released, is_empty) = (self.released.notified(), self.account.used() == 0);
+            match self.take(bytes) {
+                None if !is_empty => released.await,
+                grant => return grant,
+            }
+        }
+    }
+
+    fn take(self: &Arc<Self>, bytes: usize) -> Option<Grant> {
+        let _taking = self.taking.lock();
+        let (after, mut charge) = (self.account.used() + bytes, self.account.charge(0));
+        if after <= self.assured_bytes {
+            charge.resize(bytes);
+        } else if after > self.bytes_max || !charge.resize_if_room(bytes) {
+            return None;
+        }
+        Some(Grant { queue: Arc::clone(self), charge })
+    }
+}
+
+/// A charge whose end wakes the first request of its queue.
+struct Grant {
+    queue: Arc<Queue>,
+    charge: Charge,
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        self.charge.resize(0);
+        self.queue.released.notify_waiters();
+    }
+}
+
+/// One server's access to the queues, with its metrics.
+pub(crate) struct Requests {
+    tiers: Tiers,
     reserved: AtomicUsize,
     too_large: AtomicU64,
     busy: AtomicU64,
 }
 
-impl Account {
-    pub fn new(limits: &Limits) -> Arc<Account> {
-        let bytes = limits.memory_bytes;
-        let [low, middle, high] = [bytes, bytes / 4 * 3, bytes / 2].map(Pool::new);
-        let pools = POOLS
-            .lock()
-            .entry(bytes)
-            .or_insert_with(|| Arc::new(Pools { low, middle, high }))
-            .clone();
+impl Requests {
+    pub fn new(limits: &Limits) -> Arc<Requests> {
+        let mut all = QUEUES.lock();
+        let tiers = all.entry((limits.memory_bytes, limits.assured_memory_bytes));
+        Self::of(tiers.or_insert_with(|| Tiers::new(&Pool::of_process(), limits)).clone())
+    }
+
+    fn of(tiers: Tiers) -> Arc<Requests> {
         let (reserved, too_large, busy) = Default::default();
-        Arc::new(Account { pools, reserved, too_large, busy })
+        Arc::new(Requests { tiers, reserved, too_large, busy })
+    }
+
+    pub fn accounts(&self) -> impl Iterator<Item = Account> {
+        let Tiers { low, middle, high } = &self.tiers;
+        let queues = [low, middle, high].into_iter().flat_map(|it| [&it.general, &it.small]);
+        queues.map(|queue| queue.account.clone())
     }
 
     pub async fn reserve(
@@ -102,15 +170,16 @@ impl Account {
         if bytes <= FREE_COST_BYTES {
             return Ok(Reservation::default());
         }
-        let (pool, count) = (self.pool(tier, bytes)?, permits(bytes));
+        let queues = self.queues(tier, bytes)?;
         let granted = async {
             tokio::select! {
                 biased;
-                permit = Arc::clone(&pool.small).acquire_many_owned(count), if bytes <= pool.small_cost_bytes => permit,
-                permit = Arc::clone(&pool.general).acquire_many_owned(count) => permit,
+                Some(grant) = queues.small.wait_for(bytes), if queues.is_small(bytes) => Some(grant),
+                Some(grant) = queues.general.wait_for(bytes) => Some(grant),
+                else => None,
             }
         };
-        self.record(timeout(MEMORY_WAIT_MAX, granted).await.ok().and_then(Result::ok), bytes)
+        self.record(queues, timeout(MEMORY_WAIT_MAX, granted).await.ok().flatten())
     }
 
     pub fn add_metrics(&self, service: &str, page: &mut Page) {
@@ -122,19 +191,19 @@ impl Account {
         }
     }
 
-    /// The pool of the tier, if it can ever hold so many bytes.
-    fn pool(&self, tier: Tier, bytes: usize) -> Result<&Pool, Refusal> {
-        let pool = match tier {
-            Tier::Low => &self.pools.low,
-            Tier::Middle => &self.pools.middle,
-            Tier::High => &self.pools.high,
+    /// The queues of the tier, if they can ever grant so many bytes.
+    fn queues(&self, tier: Tier, bytes: usize) -> Result<&Queues, Refusal> {
+        let queues = match tier {
+            Tier::Low => &self.tiers.low,
+            Tier::Middle => &self.tiers.middle,
+            Tier::High => &self.tiers.high,
         };
-        if bytes <= pool.bytes {
-            return Ok(pool);
+        if bytes <= queues.general.bytes_max {
+            return Ok(queues);
         }
         self.too_large.fetch_add(1, Relaxed);
         let (needed, most, name) =
-            (bytes.div_ceil(1 << 20), pool.bytes >> 20, limits::MEMORY_BYTES);
+            (bytes.div_ceil(1 << 20), queues.general.bytes_max >> 20, limits::MEMORY_BYTES);
         let message = format!(
             "The request is too large: it would need about {needed} MiB of memory, and may have {most} MiB. \
              Send less at once, or raise {name}"
@@ -144,21 +213,25 @@ impl Account {
 
     fn record(
         self: &Arc<Self>,
-        permit: Option<OwnedSemaphorePermit>,
-        bytes: usize,
+        queues: &Queues,
+        grant: Option<Grant>,
     ) -> Result<Reservation, Refusal> {
-        let Some(_permit) = permit else {
+        let Some(grant) = grant else {
             self.busy.fetch_add(1, Relaxed);
-            let name = limits::MEMORY_BYTES;
-            let message = format!("Other requests hold the server's memory ({name}). Try again");
+            let (account, name) = (&queues.general.account, limits::MEMORY_BYTES);
+            let shortage = account.refuse();
+            let message = match account.max() {
+                Some(_) => format!("Other requests hold the server's memory ({name}). Try again"),
+                None => format!("{shortage} Try again"),
+            };
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message));
         };
-        self.reserved.fetch_add(bytes, Relaxed);
-        Ok(Reservation { _share: Some(Share { account: Arc::clone(self), bytes, _permit }) })
+        self.reserved.fetch_add(grant.charge.bytes(), Relaxed);
+        Ok(Reservation { _share: Some(Share { requests: Arc::clone(self), grant }) })
     }
 }
 
-/// Memory that returns to its pool when this is dropped.
+/// Memory that returns to its queue when this is dropped.
 #[derive(Default)]
 #[must_use]
 pub struct Reservation {
@@ -166,14 +239,13 @@ pub struct Reservation {
 }
 
 struct Share {
-    account: Arc<Account>,
-    bytes: usize,
-    _permit: OwnedSemaphorePermit,
+    requests: Arc<Requests>,
+    grant: Grant,
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.account.reserved.fetch_sub(self.bytes, Relaxed);
+        self.requests.reserved.fetch_sub(self.grant.charge.bytes(), Relaxed);
     }
 }
 
@@ -182,7 +254,7 @@ impl Drop for Share {
 pub struct Memory(Arc<OfRequest>);
 
 struct OfRequest {
-    account: Arc<Account>,
+    requests: Arc<Requests>,
     tier: Tier,
     /// The bytes that the request may use, and their reservations.
     held: Mutex<(usize, Vec<Reservation>)>,
@@ -192,12 +264,16 @@ struct OfRequest {
 pub(crate) struct Lease(Memory);
 
 impl Lease {
-    pub async fn begin(account: &Arc<Account>, tier: Tier, bytes: usize) -> Result<Lease, Refusal> {
+    pub async fn begin(
+        requests: &Arc<Requests>,
+        tier: Tier,
+        bytes: usize,
+    ) -> Result<Lease, Refusal> {
         let held = Mutex::new(match bytes {
             ..=FREE_COST_BYTES => (FREE_COST_BYTES, Vec::new()),
-            _ => (bytes, vec![account.reserve(tier, bytes).await?]),
+            _ => (bytes, vec![requests.reserve(tier, bytes).await?]),
         });
-        Ok(Lease(Memory(Arc::new(OfRequest { account: Arc::clone(account), tier, held }))))
+        Ok(Lease(Memory(Arc::new(OfRequest { requests: Arc::clone(requests), tier, held }))))
     }
 
     pub fn memory(&self) -> Memory {
@@ -217,7 +293,7 @@ impl Memory {
     /// # Errors
     /// 413 if the step can never get so much, and 503 if it has waited in vain.
     pub async fn reserve(&self, tier: Tier, bytes: usize) -> Result<Reservation, Rejection> {
-        self.0.account.reserve(tier, bytes).await.map_err(rejection)
+        self.0.requests.reserve(tier, bytes).await.map_err(rejection)
     }
 
     /// Raises the request's own reservation to `bytes`, for growth that its body did not show. It does not wait, because
@@ -226,18 +302,16 @@ impl Memory {
     /// # Errors
     /// 413 if the request can never get so much, and 503 if other requests hold the memory.
     pub fn grow_to(&self, bytes: usize) -> Result<(), Rejection> {
-        let OfRequest { account, tier, held } = &*self.0;
+        let OfRequest { requests, tier, held } = &*self.0;
         let (covered, reservations) = &mut *held.lock();
         if bytes <= *covered {
             return Ok(());
         }
-        let pool = account.pool(*tier, bytes).map_err(rejection)?;
+        let queues = requests.queues(*tier, bytes).map_err(rejection)?;
         let more = (bytes - *covered).max(FREE_COST_BYTES);
-        let take =
-            |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(permits(more)).ok();
-        let small = if bytes <= pool.small_cost_bytes { take(&pool.small) } else { None };
-        let permit = small.or_else(|| take(&pool.general));
-        reservations.push(account.record(permit, more).map_err(rejection)?);
+        let small = if queues.is_small(bytes) { queues.small.take(more) } else { None };
+        let grant = small.or_else(|| queues.general.take(more));
+        reservations.push(requests.record(queues, grant).map_err(rejection)?);
         *covered += more;
         Ok(())
     }
@@ -251,16 +325,22 @@ fn rejection(refusal: Refusal) -> Rejection {
 mod tests {
     use super::*;
     use futures_util::FutureExt;
+    use headwater_settings::Servers;
     use std::pin::pin;
 
     const MIB: usize = 1 << 20;
 
-    /// Each test takes another size, and so gets pools of its own.
-    fn account(mib: usize) -> Arc<Account> {
-        Account::new(&Limits { memory_bytes: mib * MIB, ..Limits::DEFAULT })
+    /// Each test takes another size, and so gets queues of its own.
+    fn account(mib: usize) -> Arc<Requests> {
+        let bytes = mib * MIB;
+        Requests::new(&Limits {
+            memory_bytes: bytes,
+            assured_memory_bytes: bytes,
+            ..Limits::DEFAULT
+        })
     }
 
-    async fn status(account: &Arc<Account>, tier: Tier, bytes: usize) -> u16 {
+    async fn status(account: &Arc<Requests>, tier: Tier, bytes: usize) -> u16 {
         account.reserve(tier, bytes).await.map_or_else(|it| it.status.as_u16(), |_| 200)
     }
 
@@ -287,6 +367,20 @@ mod tests {
         assert_eq!([&one, &other].map(|it| it.busy.load(Relaxed)), [0, 1]);
         drop(held);
         assert_eq!(status(&other, Tier::Middle, 33 * MIB).await, 200);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tier_borrows_from_the_pool_and_keeps_its_own_memory_when_that_is_short() {
+        let pool = Pool::new(headwater_settings::Memory::new(256 << 20, Servers::Both));
+        let limits =
+            Limits { memory_bytes: 64 * MIB, assured_memory_bytes: 8 * MIB, ..Limits::DEFAULT };
+        let requests = Requests::of(Tiers::new(&pool, &limits));
+        assert_eq!(status(&requests, Tier::Low, 40 * MIB).await, 200);
+        let _high = requests.reserve(Tier::High, 30 * MIB).await.ok().unwrap();
+        let _others = pool.account(Budget::Groups).charge(256 * MIB);
+        assert_eq!(status(&requests, Tier::Low, 8 * MIB).now_or_never(), Some(200));
+        assert_eq!(status(&requests, Tier::Low, 9 * MIB).now_or_never(), Some(503));
+        assert_eq!(requests.accounts().map(|it| it.refusals()).sum::<u64>(), 1);
     }
 
     #[tokio::test(start_paused = true)]

@@ -31,9 +31,9 @@ impl Pieces {
     ) -> Result<(Bytes, Option<Pieces>), Refusal> {
         let mut reader = Reader {
             caller: Arc::clone(caller),
-            body: Some(Inflow::new(body, caller.shared.budget.hold())),
+            body: Some(Inflow::new(body, caller.shared.bodies.hold_ahead())),
             unscanned: Bytes::new(),
-            held: caller.shared.budget.hold(),
+            held: caller.shared.bodies.hold(),
             scan: Scan::default(),
             path: path.to_owned(),
             reservation: Reservation::default(),

@@ -7,8 +7,7 @@ use crate::memory::Lease;
 use crate::metrics::Gauges;
 use crate::pieces::Pieces;
 use crate::server::{Shared, cut_off};
-use crate::waiting::Pool;
-use crate::{http2, limits};
+use crate::{budgets, http2, limits};
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::request::Parts;
@@ -163,7 +162,7 @@ async fn decide(
         Some(body) if is_in_pieces => Pieces::begin(caller, parts.uri.path(), body).await?,
         Some(body) => {
             // The caller discards the rest of a body that is too long.
-            let bytes = shared.budget.read(unread.insert(body), &shared.settings.limits).await?;
+            let bytes = shared.bodies.read(unread.insert(body), &shared.settings.limits).await?;
             *unread = None;
             (bytes, None)
         }
@@ -258,7 +257,7 @@ async fn without_panic(
 
 fn readiness(shared: &Shared) -> Response {
     match (shared.service.ready)() {
-        Ok(()) => "ready\n".into_response(),
+        Ok(()) => format!("ready\n{}", shared.watch.findings()).into_response(),
         Err(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n").into_response(),
     }
 }
@@ -266,16 +265,11 @@ fn readiness(shared: &Shared) -> Response {
 fn all_metrics(shared: &Shared) -> Response {
     let gauges = Gauges {
         connections: shared.settings.limits.connections - shared.places.available_permits(),
-        buffered_bytes: shared.budget.used(),
+        buffered_bytes: shared.bodies.used(),
     };
     let mut page = shared.metrics.page(shared.service.name, &gauges);
     shared.memory.add_metrics(shared.service.name, &mut page);
-    if let Some(pool) = Pool::of_process() {
-        pool.add_metrics(shared.service.name, &mut page);
-    }
-    for (budget, used) in &shared.service.budgets {
-        budget.add_metrics(shared.service.name, || used(budget), &mut page);
-    }
+    budgets::add_metrics(shared.service.name, &shared.accounts(), &mut page);
     page.describe(include_str!("metrics.md"));
     let mut page = page.to_string();
     (shared.service.metrics)(&mut page);

@@ -1,17 +1,19 @@
 //! The listeners: bind, accept and stop.
 
-use crate::body::Budget;
+use crate::body::Bodies;
+use crate::budgets::{Reported, Watch};
 use crate::connection::{self, Caller};
 use crate::endpoint::Endpoint;
 use crate::forward::Forwarder;
-use crate::limits::{ACCEPT_PAUSE, CONNECTION_BYTES, RELOAD_INTERVAL};
-use crate::memory::Account;
+use crate::limits::{ACCEPT_PAUSE, CONNECTION_BYTES, MEASURE_INTERVAL, RELOAD_INTERVAL};
+use crate::memory::Requests;
 use crate::metrics::Metrics;
 use crate::ports::{Ports, Sockets};
 use crate::service::Service;
 use crate::settings::HttpSettings;
-use crate::waiting::Pool;
+use crate::waiting::Waiting;
 use headwater_security::Principal;
+use headwater_settings::{Account, Pool};
 use std::io;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -59,10 +61,23 @@ pub(crate) struct Shared {
     pub settings: HttpSettings,
     pub service: Service,
     pub metrics: Metrics,
-    pub budget: Budget,
-    pub memory: Arc<Account>,
+    pub bodies: Bodies,
+    pub memory: Arc<Requests>,
+    pub watch: Watch,
     /// One permit for each connection.
     pub places: Arc<Semaphore>,
+}
+
+impl Shared {
+    /// The accounts of the service with fresh counts. Under a memory limit, those that all servers share follow.
+    pub fn accounts(&self) -> Vec<Account> {
+        let mut all: Vec<_> = self.service.budgets.iter().map(Reported::refreshed).collect();
+        if let Some(waiting) = Waiting::of_process() {
+            all.extend([waiting.account().clone(), self.bodies.account().clone()]);
+            all.extend(self.memory.accounts());
+        }
+        all
+    }
 }
 
 impl Server {
@@ -148,9 +163,9 @@ impl Server {
     ) -> Connections {
         let Server { settings, sockets, .. } = self;
         let places = Arc::new(Semaphore::new(settings.limits.connections));
-        let (metrics, budget) = (Metrics::new(), Budget::default());
-        let memory = Account::new(&settings.limits);
-        let shared = Arc::new(Shared { settings, service, metrics, budget, memory, places });
+        let (metrics, bodies, watch) = (Metrics::new(), Bodies::new(), Watch::default());
+        let memory = Requests::new(&settings.limits);
+        let shared = Arc::new(Shared { settings, service, metrics, bodies, memory, watch, places });
         let stopping = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
         for (socket, listener) in sockets.into_iter().zip(&shared.settings.listeners) {
@@ -159,6 +174,9 @@ impl Server {
         }
         if shared.settings.tls.is_some() || shared.settings.login.is_some() {
             tasks.spawn(reload(Arc::clone(&shared)));
+        }
+        if !shared.service.budgets.is_empty() {
+            tasks.spawn(measure(Arc::clone(&shared)));
         }
         if let Some(guard) = &shared.service.guard {
             tasks.spawn(guard.authorizer.clone().prepare());
@@ -212,13 +230,17 @@ async fn accept(
         is_failing = false;
         // At the limit, further clients wait in the backlog.
         let Ok(place) = Arc::clone(&shared.places).acquire_owned().await else { return };
-        let (usage, evicted) = Pool::of_process().map(|pool| pool.add(idle_bytes)).unzip();
+        let (waiting, address) = (Waiting::of_process(), peer.ip().to_canonical());
+        while !shared.settings.limits.keeps_idle && waiting.is_some_and(|it| it.is_busy()) {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+        }
+        let (usage, evicted) = waiting.map(|it| it.add(address, idle_bytes)).unzip();
         let caller = Caller {
             shared: Arc::clone(&shared),
             listener: Arc::clone(&listener),
             stopping: stopping.clone(),
             principal: anonymous.clone(),
-            address: peer.ip().to_canonical(),
+            address,
             has_unread: false.into(),
             place: Arc::new(place),
             usage: usage.unwrap_or_default(),
@@ -232,6 +254,18 @@ async fn accept(
                 Some(_) = async { Some(evicted?.await) } => {}
             }
         });
+    }
+}
+
+/// Keeps the charges of the stored state current.
+async fn measure(shared: Arc<Shared>) {
+    let pool = Pool::of_process();
+    loop {
+        let accounts = shared.accounts();
+        if !pool.has_broker() {
+            shared.watch.tick(&pool, &accounts);
+        }
+        tokio::time::sleep(MEASURE_INTERVAL).await;
     }
 }
 

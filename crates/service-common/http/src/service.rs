@@ -1,18 +1,17 @@
 //! The parts that a service gives to the server.
 
 use crate::access::{Authorizer, Guard, Route};
+use crate::budgets::{Reported, StoredState};
 use crate::memory::{Estimate, Tier};
-use crate::memory_budget::MemoryBudget;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use headwater_settings::{Account, Holders};
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
 
 type Ready = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 type Metrics = Box<dyn Fn(&mut String) + Send + Sync>;
-type UsedBytes = Box<dyn Fn(&MemoryBudget) -> usize + Send + Sync>;
 type Errors = Box<dyn Fn(StatusCode, &str) -> Response + Send + Sync>;
 type OtherErrors = (&'static str, fn(StatusCode, &str) -> Response);
 
@@ -31,7 +30,7 @@ pub struct Service {
     pub(crate) speaks_http2: bool,
     pub(crate) takes_pieces: fn(&str) -> bool,
     pub(crate) estimate: Estimate,
-    pub(crate) budgets: Vec<(Arc<MemoryBudget>, UsedBytes)>,
+    pub(crate) budgets: Vec<Reported>,
     pub(crate) guard: Option<Guard>,
 }
 
@@ -80,14 +79,26 @@ impl Service {
         Service { estimate, ..self }
     }
 
-    /// Adds a budget to the metrics. `used` gives its used bytes.
+    /// Adds an account to the metrics. `holders` names the owners of its charges.
     #[must_use]
-    pub fn with_budget(
+    pub fn with_account(
         mut self,
-        budget: Arc<MemoryBudget>,
-        used: impl Fn(&MemoryBudget) -> usize + Send + Sync + 'static,
+        account: Account,
+        holders: impl Fn() -> Holders + Send + Sync + 'static,
     ) -> Service {
-        self.budgets.push((budget, Box::new(used)));
+        self.budgets.push(Reported::new(account, holders));
+        self
+    }
+
+    /// The same for a stored state. The server sets its charge to `used` each second.
+    #[must_use]
+    pub fn with_state(
+        mut self,
+        state: StoredState,
+        used: impl Fn() -> usize + Send + Sync + 'static,
+        holders: impl Fn() -> Holders + Send + Sync + 'static,
+    ) -> Service {
+        self.budgets.push(Reported::measured(state, used, holders));
         self
     }
 

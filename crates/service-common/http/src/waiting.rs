@@ -1,49 +1,58 @@
 //! Bounds the memory of the connections that wait for their client: idle ones, those with a partial request, and those
 //! with an unread response.
 //!
-//! Beyond the budget, the process closes the connections that have been silent for the longest time. So abandoned
-//! connections never keep a new client out. The limit on connections bounds those whose request is being handled.
-//! Responses that slow clients are still reading have a separate, larger limit.
+//! The connections borrow from the pool. If that is short and they exceed their own share, the process closes those that
+//! have been silent for the longest time. So abandoned connections never keep a new client out. Responses that slow
+//! clients are still reading have a separate, larger limit.
 
 use crate::limits::{
-    CONNECTION_BYTES, INPUT_BYTES_MAX, LARGE_RESPONSES_MAX, SENDING_FACTOR, STALL_GRACE,
-    STREAM_BYTES,
+    BORROWING_CONNECTIONS_MAX, CONNECTION_BYTES, HANDLED_BYTES, INPUT_BYTES_MAX,
+    LARGE_RESPONSES_MAX, SENDING_FACTOR, STALL_GRACE, STREAM_BYTES,
 };
-use crate::memory_budget::MemoryBudget;
-use headwater_client::internal::Page;
-use headwater_settings::{Budget, Memory};
+use headwater_settings::{Account, Budget, Charge, Holders, Pool};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-static OF_PROCESS: LazyLock<Option<Arc<Pool>>> =
-    LazyLock::new(|| Memory::of_process().bytes(Budget::HttpConnections).map(Pool::new));
+/// A response counts with at most this length, so that no sum overflows.
+const LENGTH_MAX: usize = u32::MAX as usize;
+
+static OF_PROCESS: LazyLock<Option<Arc<Waiting>>> = LazyLock::new(|| {
+    let pool = Pool::of_process();
+    let share = pool.memory().bytes(Budget::HttpConnections)?;
+    Some(Waiting::new(pool.account(Budget::HttpConnections), share))
+});
 
 /// The connections of all servers.
-pub(crate) struct Pool {
-    limit: usize,
-    budget: Arc<MemoryBudget>,
+pub(crate) struct Waiting {
+    /// The memory that they keep while the pool is short.
+    share: usize,
+    account: Account,
     table: Mutex<Table>,
 }
 
-#[derive(Default)]
 struct Table {
     connections: BTreeMap<u64, State>,
-    /// The sum of [`State::bytes`].
+    /// The sum of [`State::closable_bytes`].
+    closable_bytes: usize,
+    /// The sum of [`State::bytes`]. The charge has this size between two events.
     bytes: usize,
+    charge: Charge,
     /// It counts the events of all connections.
     clock: u64,
 }
 
 struct State {
+    address: IpAddr,
     /// Zero if the operator has chosen the number of connections. Then only unread responses count.
     idle_bytes: usize,
     /// The input since the last response, and its maximum. The read buffer keeps that size.
     input_bytes: usize,
     input_bytes_max: usize,
-    /// The length of the last response, and the part of it that counts against the budget.
+    /// The length of the last response, and the part of it that counts against the share.
     response_length: usize,
     response_bytes: usize,
     /// Those of the responses that wait in the server's write buffer.
@@ -58,15 +67,28 @@ struct State {
 }
 
 impl State {
+    /// The estimated memory.
     fn bytes(&self) -> usize {
-        let buffers = match self.idle_bytes {
+        match (self.stalled_at.is_some(), self.handled) {
+            (true, _) => self.buffer_bytes().max(self.response_length),
+            (false, 1..) => self.buffer_bytes() + HANDLED_BYTES,
+            (false, _) => self.buffer_bytes(),
+        }
+    }
+
+    /// The part that counts against the share. It is zero if the connection must stay open.
+    fn closable_bytes(&self) -> usize {
+        match (self.stalled_at.is_some(), self.handled) {
+            (true, _) => self.buffer_bytes().max(self.response_bytes),
+            (false, 1..) => 0,
+            (false, _) => self.buffer_bytes(),
+        }
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        match self.idle_bytes {
             0 => 0,
             idle_bytes => idle_bytes + self.input_bytes_max.min(INPUT_BYTES_MAX),
-        };
-        match (self.stalled_at.is_some(), self.handled) {
-            (true, _) => buffers.max(self.response_bytes),
-            (false, 1..) => 0,
-            (false, _) => buffers,
         }
     }
 
@@ -76,28 +98,59 @@ impl State {
     }
 }
 
-impl Pool {
+impl Waiting {
     /// It is `None` without a memory limit.
-    pub fn of_process() -> Option<&'static Arc<Pool>> {
+    pub fn of_process() -> Option<&'static Arc<Waiting>> {
         OF_PROCESS.as_ref()
     }
 
-    fn new(limit: usize) -> Arc<Pool> {
-        let budget = MemoryBudget::new("http_connections", Some(limit));
-        Arc::new(Pool { limit, budget, table: Mutex::default() })
+    fn new(account: Account, share: usize) -> Arc<Waiting> {
+        let (connections, charge) = (BTreeMap::new(), account.charge(0));
+        let table =
+            Mutex::new(Table { connections, closable_bytes: 0, bytes: 0, charge, clock: 0 });
+        let waiting = Arc::new(Waiting { share, account, table });
+        let weak = Arc::downgrade(&waiting);
+        waiting
+            .account
+            .report_holders(move || weak.upgrade().map_or_else(Vec::new, |it| it.holders()));
+        waiting
     }
 
-    pub fn add_metrics(&self, service: &str, page: &mut Page) {
-        self.budget.add_metrics(service, || self.table.lock().bytes, page);
+    pub fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// Whether new connections must wait, because the memory is short and closing others would free too little.
+    pub fn is_busy(&self) -> bool {
+        let table = self.table.lock();
+        let handled = || table.connections.values().filter(|it| it.handled > 0).count();
+        // So many requests may run in any case.
+        let assured = self.share / (CONNECTION_BYTES / 2);
+        table.connections.len() > assured
+            && !self.account.has_room(CONNECTION_BYTES + HANDLED_BYTES)
+            && handled() > assured
+    }
+
+    fn holders(&self) -> Holders {
+        let mut sums = BTreeMap::<IpAddr, usize>::new();
+        for state in self.table.lock().connections.values() {
+            *sums.entry(state.address).or_default() += state.bytes();
+        }
+        sums.into_iter().map(|(address, bytes)| (address.to_string(), bytes)).collect()
     }
 
     /// Adds a connection. The receiver ends when the connection must close.
-    pub fn add(self: &Arc<Self>, idle_bytes: usize) -> (Usage, oneshot::Receiver<()>) {
+    pub fn add(
+        self: &Arc<Self>,
+        address: IpAddr,
+        idle_bytes: usize,
+    ) -> (Usage, oneshot::Receiver<()>) {
         let (_open, closed) = oneshot::channel();
         let id = {
             let mut table = self.table.lock();
             table.clock += 1;
             let state = State {
+                address,
                 idle_bytes,
                 input_bytes: 0,
                 input_bytes_max: 0,
@@ -110,12 +163,13 @@ impl Pool {
                 _open,
             };
             table.bytes += state.bytes();
+            table.closable_bytes += state.closable_bytes();
             let id = table.clock;
             table.connections.insert(id, state);
             id
         };
         self.update(id, |_| {});
-        (Usage(Some(Arc::new(Entry { pool: Arc::clone(self), id }))), closed)
+        (Usage(Some(Arc::new(Entry { waiting: Arc::clone(self), id }))), closed)
     }
 
     /// Notes an event of one connection, and closes others until all fit.
@@ -123,33 +177,54 @@ impl Pool {
         let table = &mut *self.table.lock();
         let Some(state) = table.connections.get_mut(&id) else { return };
         table.bytes -= state.bytes();
+        table.closable_bytes -= state.closable_bytes();
         change(state);
         table.bytes += state.bytes();
+        table.closable_bytes += state.closable_bytes();
         table.clock += 1;
         state.active_at = table.clock;
-        while table.bytes > self.limit {
-            let now = Instant::now();
-            let sending = table.connections.values().filter(|it| it.is_sending(now));
-            let (bytes, length) = sending.fold((0, 0_usize), |(bytes, length), it| {
-                (bytes + it.bytes(), length.saturating_add(it.response_length))
-            });
-            let closes_sending = table.bytes - bytes <= self.limit;
-            if closes_sending && (bytes <= self.limit || length / SENDING_FACTOR <= self.limit) {
-                return;
-            }
-            let others = table.connections.iter().filter(|(other, it)| {
-                **other != id && it.bytes() > 0 && it.is_sending(now) == closes_sending
-            });
-            let Some((&oldest, _)) = others.min_by_key(|it| it.1.active_at) else { return };
+        while table.closable_bytes > self.share
+            && !table.borrow()
+            && let Some(oldest) = table.next_to_close(id, self.share)
+        {
             table.remove(oldest);
-            self.budget.count_rejection();
+            self.account.refuse();
         }
+        table.charge.resize(table.bytes);
     }
 }
 
 impl Table {
+    /// Returns whether the pool covers all connections.
+    fn borrow(&mut self) -> bool {
+        // The pool refuses only growth, so this asks for at least one byte.
+        self.charge.resize(self.charge.bytes().min(self.bytes.saturating_sub(1)));
+        self.connections.len() <= BORROWING_CONNECTIONS_MAX
+            && self.charge.resize_if_room(self.bytes)
+    }
+
+    /// The connection that has been silent for the longest time. Those that still send go last, beyond their own limit.
+    fn next_to_close(&self, spared: u64, share: usize) -> Option<u64> {
+        let now = Instant::now();
+        let sending = self.connections.values().filter(|it| it.is_sending(now));
+        let (bytes, length) = sending.fold((0, 0_usize), |(bytes, length), it| {
+            (bytes + it.closable_bytes(), length.saturating_add(it.response_length))
+        });
+        let closes_sending = self.closable_bytes - bytes <= share;
+        if closes_sending && (bytes <= share || length / SENDING_FACTOR <= share) {
+            return None;
+        }
+        let others = self.connections.iter().filter(|(id, it)| {
+            **id != spared && it.closable_bytes() > 0 && it.is_sending(now) == closes_sending
+        });
+        others.min_by_key(|it| it.1.active_at).map(|(id, _)| *id)
+    }
+
     fn remove(&mut self, id: u64) {
-        self.bytes -= self.connections.remove(&id).map_or(0, |state| state.bytes());
+        if let Some(state) = self.connections.remove(&id) {
+            self.bytes -= state.bytes();
+            self.closable_bytes -= state.closable_bytes();
+        }
     }
 }
 
@@ -158,13 +233,15 @@ impl Table {
 pub(crate) struct Usage(Option<Arc<Entry>>);
 
 struct Entry {
-    pool: Arc<Pool>,
+    waiting: Arc<Waiting>,
     id: u64,
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.pool.table.lock().remove(self.id);
+        let table = &mut *self.waiting.table.lock();
+        table.remove(self.id);
+        table.charge.resize(table.bytes);
     }
 }
 
@@ -175,7 +252,7 @@ pub struct Receipt(watch::Sender<bool>);
 impl Receipt {
     /// The receiver gets `true`, or closes if the response is cut off. It is `None` without a memory limit.
     pub fn under_limit() -> Option<(Receipt, watch::Receiver<bool>)> {
-        Pool::of_process()
+        Waiting::of_process()
             .map(|_| watch::channel(false))
             .map(|(sender, sent)| (Receipt(sender), sent))
     }
@@ -223,7 +300,8 @@ impl Usage {
     pub fn note_response(&self, length: Option<u64>) {
         let Some(entry) = &self.0 else { return };
         let length = length.map_or(STREAM_BYTES, |it| usize::try_from(it).unwrap_or(usize::MAX));
-        let bytes = length.min(entry.pool.limit / LARGE_RESPONSES_MAX);
+        let length = length.min(LENGTH_MAX);
+        let bytes = length.min(entry.waiting.share / LARGE_RESPONSES_MAX);
         self.update(|state| {
             (state.input_bytes, state.response_length, state.response_bytes) = (0, length, bytes);
         });
@@ -236,7 +314,7 @@ impl Usage {
     /// The socket has taken all that the server has written.
     pub fn note_flush(&self) {
         let Some(entry) = &self.0 else { return };
-        if let Some(state) = entry.pool.table.lock().connections.get_mut(&entry.id) {
+        if let Some(state) = entry.waiting.table.lock().connections.get_mut(&entry.id) {
             for Receipt(sender) in state.receipts.drain(..) {
                 sender.send_replace(true);
             }
@@ -255,7 +333,7 @@ impl Usage {
 
     fn update(&self, change: impl FnOnce(&mut State)) {
         if let Some(entry) = &self.0 {
-            entry.pool.update(entry.id, change);
+            entry.waiting.update(entry.id, change);
         }
     }
 }
@@ -265,18 +343,41 @@ mod tests {
     use super::*;
     use tokio::sync::oneshot::error::TryRecvError;
 
+    const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    /// The pool lends so many bytes.
+    fn waiting(share: usize, lent_bytes: usize) -> Arc<Waiting> {
+        let account = Pool::new(Default::default()).account(Budget::HttpConnections);
+        account.set_max(Some(lent_bytes), "lent");
+        Waiting::new(account, share)
+    }
+
+    #[test]
+    fn nothing_closes_while_the_pool_has_room_and_a_response_counts_in_full() {
+        let pool = waiting(40, 1_000);
+        let mut all: Vec<_> = (0..50).map(|_| pool.add(ADDRESS, 10)).collect();
+        assert_eq!((open(&mut all), pool.account.refusals()), (vec![true; 50], 0));
+        assert_eq!(pool.account.usage().holders, [(ADDRESS.to_string(), 500)]);
+        all[49].0.note_response(Some(530));
+        all[49].0.note_stall();
+        assert_eq!(open(&mut all), [vec![false; 2], vec![true; 48]].concat());
+        assert_eq!((pool.account.used(), pool.account.refusals()), (1_000, 2));
+        drop(all);
+        assert_eq!(pool.account.used(), 0);
+    }
+
     fn open(all: &mut [(Usage, oneshot::Receiver<()>)]) -> Vec<bool> {
         all.iter_mut().map(|it| it.1.try_recv() == Err(TryRecvError::Empty)).collect()
     }
 
     #[test]
     fn the_longest_silent_connection_closes_unless_its_request_is_being_handled() {
-        let pool = Pool::new(30);
-        let mut all: Vec<_> = (0..3).map(|_| pool.add(10)).collect();
+        let pool = waiting(30, 0);
+        let mut all: Vec<_> = (0..3).map(|_| pool.add(ADDRESS, 10)).collect();
         let request = all[0].0.begin_request();
-        all.push(pool.add(10));
+        all.push(pool.add(ADDRESS, 10));
         all[1].0.note_output();
-        all.push(pool.add(10));
+        all.push(pool.add(ADDRESS, 10));
         assert_eq!(open(&mut all), [true, true, false, true, true]);
         let upload = all[0].0.begin_upload();
         all[0].0.note_input(10);
@@ -287,8 +388,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_readers_stay_and_close_no_idle_connection_until_they_stop_reading() {
-        let pool = Pool::new(400);
-        let mut all: Vec<_> = (0..9).map(|_| pool.add(10)).collect();
+        let pool = waiting(400, 0);
+        let mut all: Vec<_> = (0..9).map(|_| pool.add(ADDRESS, 10)).collect();
         for (usage, _) in &all[..8] {
             usage.note_response(Some(100));
             usage.note_stall();
@@ -304,8 +405,8 @@ mod tests {
 
     #[test]
     fn a_few_unread_responses_of_any_size_fit() {
-        let pool = Pool::new(100 * LARGE_RESPONSES_MAX);
-        let mut all: Vec<_> = (0..=LARGE_RESPONSES_MAX).map(|_| pool.add(10)).collect();
+        let pool = waiting(100 * LARGE_RESPONSES_MAX, 0);
+        let mut all: Vec<_> = (0..=LARGE_RESPONSES_MAX).map(|_| pool.add(ADDRESS, 10)).collect();
         for (usage, _) in &all {
             usage.note_response(Some(u64::MAX));
             usage.note_stall();

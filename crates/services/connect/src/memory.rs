@@ -1,14 +1,13 @@
 //! The worker's sizes under a memory limit, and the estimated memory of a connector.
 //!
-//! The sources' unacknowledged records get a quarter of the budget, and the connectors with their tasks get the rest.
+//! The sources' unacknowledged records get a quarter of the budget's share. The connectors with their tasks borrow from the pool.
 //! All tasks of the group count, because one worker may have to run them after the others have failed.
 
 use crate::config::WorkerConfig;
 use headwater_connector::Properties;
-use headwater_http::MemoryBudget;
+use headwater_http::StoredState;
 use headwater_producer::ProducerConfig;
 use headwater_settings::{Budget, Memory};
-use std::sync::Arc;
 
 /// A task's clients, without their prefetched records.
 const TASK_BYTES: usize = 128 << 10;
@@ -19,7 +18,7 @@ const PREFETCH_BYTES: usize = 4 << 20;
 const SMALL_BUDGET_BYTES: usize = 64 << 20;
 const PREFETCH_BYTES_MIN: usize = 128 << 10;
 /// A worker with an Iceberg catalog keeps this fraction of the connectors' budget for tables.
-pub(crate) const TABLES_FRACTION: usize = 4;
+const TABLES_FRACTION: usize = 4;
 /// A replay, a verification and the schemas of a converter each get this fraction of the budget.
 const BUFFER_FRACTION: usize = 16;
 /// The tables that the built-in catalog is loading or sending get so many bytes, or this fraction of the budget.
@@ -32,17 +31,22 @@ const SETTING_BYTES: usize = 96;
 /// A config counts in steps of this size, so a small edit, such as a new password, is rarely growth.
 const CONFIG_STEP_BYTES: usize = 4 << 10;
 
-pub(crate) fn budget(config: &WorkerConfig) -> Arc<MemoryBudget> {
-    let derived = Memory::of_process().bytes(Budget::Connectors).map(|bytes| bytes / 4 * 3);
-    MemoryBudget::of_state("connect", "connectors", &config.http, derived)
+pub(crate) fn budget(config: &WorkerConfig) -> StoredState {
+    StoredState::new("connect", Budget::Connectors, "connectors", &config.http)
+}
+
+/// The memory that other connectors must leave to the tables.
+pub(crate) fn tables_bytes(budget: &StoredState) -> usize {
+    let share = || Memory::of_process().bytes(Budget::Connectors);
+    budget.account().max().or_else(share).unwrap_or(0) / TABLES_FRACTION
 }
 
 /// A connector without tasks counts as one with a single task.
-pub(crate) fn connector_bytes(config: &Properties, tasks: usize) -> usize {
+pub(crate) fn connector_bytes(config: &Properties, tasks: usize, batch_bytes: usize) -> usize {
     let settings = config.iter().map(|(name, value)| SETTING_BYTES + name.len() + value.len());
     let copies = CONFIG_COPIES * settings.sum::<usize>().next_multiple_of(CONFIG_STEP_BYTES);
     // A sink holds the records that it writes, and the next ones.
-    let task = copies + TASK_BYTES + 2 * prefetch_bytes();
+    let task = copies + TASK_BYTES + 2 * prefetch_bytes() + batch_bytes;
     task.saturating_mul(tasks.max(1)).saturating_add(copies)
 }
 

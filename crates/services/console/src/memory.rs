@@ -1,14 +1,17 @@
 //! Estimates the memory of a call before its input is parsed, and sizes the reads under a memory limit.
 
 use headwater_formats::limits::AVRO_OUTPUT_BYTES_MAX;
-use headwater_http::{MemoryBudget, Shape, Tier};
-use headwater_settings::{Budget, Memory};
-use std::sync::{Arc, LazyLock};
+use headwater_http::{BATCH_BYTES, Shape, Tier};
+use headwater_settings::{Account, Budget, Charge, Memory, Pool, Shortage};
+use std::sync::LazyLock;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const PRODUCE_PATH: &str = "/api/records/produce";
 
 /// The estimated memory of a read of records with the smallest buffer.
-pub(crate) const READING_BYTES: usize = 512 << 10;
+const READING_BYTES: usize = BATCH_BYTES + (512 << 10);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const BUFFER_BYTES_MIN: usize = 128 << 10;
 /// A larger buffer gets this fraction of the budget.
 const BUFFER_FRACTION: usize = 64;
@@ -16,25 +19,28 @@ const BUFFER_FRACTION: usize = 64;
 const HISTORY_FRACTION: usize = 4;
 
 /// The short and the long reads of all clusters.
-pub(crate) static SHORT_READINGS: LazyLock<Arc<MemoryBudget>> =
-    LazyLock::new(|| pool("console_reads"));
-pub(crate) static LONG_READINGS: LazyLock<Arc<MemoryBudget>> =
-    LazyLock::new(|| pool("console_long_reads"));
-
-/// Half of the budget. One read always fits.
-fn pool(name: &'static str) -> Arc<MemoryBudget> {
-    let bytes = Memory::of_process().bytes(Budget::ConsoleReads);
-    MemoryBudget::new(name, bytes.map(|bytes| (bytes / 2).max(READING_BYTES)))
-}
+pub(crate) static SHORT_READINGS: LazyLock<Account> =
+    LazyLock::new(|| Pool::of_process().account(Budget::ConsoleReads));
+pub(crate) static LONG_READINGS: LazyLock<Account> =
+    LazyLock::new(|| Pool::of_process().named_account(Budget::ConsoleReads, "console_long_reads"));
 
 /// The number of values in the charts of a cluster.
 pub(crate) fn history_values_max(usual: usize) -> usize {
     Memory::of_process().cap_count(Budget::ConsoleReads, HISTORY_FRACTION * size_of::<f64>(), usual)
 }
 
-/// Short and long reads each get half of the budget.
-pub(crate) fn readings_max(usual: usize) -> usize {
-    Memory::of_process().cap_count(Budget::ConsoleReads, 2 * READING_BYTES, usual)
+/// Waits a while for the memory of a read. One read of each kind always fits.
+pub(crate) async fn charge_reading(account: &Account, wait: Duration) -> Result<Charge, Shortage> {
+    let (mut charge, deadline) = (account.charge(0), Instant::now() + wait);
+    while account.used() > 0 && !charge.resize_if_room(READING_BYTES) {
+        if Instant::now() >= deadline {
+            return Err(account.refuse());
+        }
+        // The pool notifies nobody.
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    charge.resize(READING_BYTES);
+    Ok(charge)
 }
 
 /// The size of a buffer for records or rows.

@@ -10,7 +10,7 @@ use axum::Router;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
 use futures_util::future::join_all;
-use headwater_http::{HttpSettings, MemoryBudget, Server, Service};
+use headwater_http::{HttpSettings, Server, Service};
 use std::fmt;
 use std::sync::Arc;
 
@@ -82,8 +82,8 @@ impl Console {
         let service = Service::new(SERVICE, router)
             .with_http2()
             .with_estimate(crate::memory::estimate)
-            .with_budget(Arc::clone(&crate::memory::SHORT_READINGS), MemoryBudget::charged_bytes)
-            .with_budget(Arc::clone(&crate::memory::LONG_READINGS), MemoryBudget::charged_bytes)
+            .with_account(crate::memory::SHORT_READINGS.clone(), Vec::new)
+            .with_account(crate::memory::LONG_READINGS.clone(), Vec::new)
             .errors(|status, message| Failure::new(status, message).into_response());
         let mut preparations = Vec::new();
         for callers in clusters.iter().filter_map(|it| it.callers.as_ref()) {

@@ -46,14 +46,19 @@ pub(crate) struct Handler {
 
 impl Handler {
     pub(crate) fn into_service(self, authorizer: Authorizer) -> Service {
-        let (budget, for_budget) = (self.shared.policy.budget.clone(), self.shared.clone());
+        let budget = self.shared.policy.budget.clone();
+        let (for_budget, for_holders) = (self.shared.clone(), self.shared.clone());
         let (for_ready, for_metrics, handler) =
             (self.shared.clone(), self.shared.clone(), Arc::new(self));
         let router = Router::new().fallback(async move |request| handler.handle(request).await);
         Service::new("registry", router)
             .guarded_by_path(authorizer, ROUTES, canonical_path)
             .with_estimate(estimate)
-            .with_budget(budget, move |_| for_budget.store().bytes)
+            .with_state(
+                budget,
+                move || for_budget.store().bytes,
+                move || for_holders.store().holders(),
+            )
             .ready(move || for_ready.obstacle().map_or(Ok(()), |_| Err(NOT_READY.to_owned())))
             .metrics(move |out| out.push_str(&metrics(&for_metrics).to_string()))
             .errors(|status, message| error_answer(status, status.as_u16(), message))

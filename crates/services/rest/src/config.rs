@@ -110,6 +110,11 @@ pub struct RestConfig {
     pub(crate) value_strategy: Strategy,
     pub(crate) instance_timeout: Duration,
     pub(crate) instances_max: usize,
+    /// The memory of an instance or a stream.
+    pub(crate) consumer_bytes: usize,
+    /// Whether the operator has chosen the number of instances, and of streams. The pool then refuses none.
+    pub(crate) has_instances_max: bool,
+    pub(crate) has_readers_max: bool,
     pub(crate) readers_max: usize,
     pub(crate) fetch_wait: Duration,
     pub(crate) fetch_bytes_min: i64,
@@ -149,9 +154,9 @@ impl RestConfig {
         let admin = with(&[], take(&mut given, "admin."));
         let producer = with(&PRODUCER_DEFAULTS, take(&mut given, "producer."));
         let memory = Memory::of_process();
-        let consumers = |usual| memory.cap_count(Budget::RestConsumers, 2 * CONSUMER_BYTES, usual);
         let prefetch = memory.cap_count(Budget::RestConsumers, 2 * INSTANCES_MAX, PREFETCH_BYTES);
-        let prefetch = prefetch.max(PREFETCH_BYTES_MIN).to_string();
+        let prefetch_bytes = prefetch.max(PREFETCH_BYTES_MIN);
+        let prefetch = prefetch_bytes.to_string();
         let consumer = with(
             &[("fetch.max.bytes", &prefetch), FETCH_WAIT_DEFAULT],
             take(&mut given, "consumer."),
@@ -162,7 +167,10 @@ impl RestConfig {
         warnings.extend(unknown_settings(&known, given.keys()));
 
         let http = HttpSettings::from_properties(own.given(), DEFAULT_PORT);
-        let instances_max = own.value(INSTANCES).unwrap_or_else(|| consumers(INSTANCES_MAX));
+        let (instances_max, readers_max) = (own.value(INSTANCES), own.value::<u16>(READERS));
+        let answers_count = instances_max.unwrap_or_else(|| {
+            memory.cap_count(Budget::RestConsumers, 2 * CONSUMER_BYTES, INSTANCES_MAX)
+        });
         let mut config = Self {
             http: http.map_err(|error| ConfigError(error.to_string()))?,
             advertised: advertised(own.get(ADVERTISED))?,
@@ -182,15 +190,16 @@ impl RestConfig {
             value_strategy: strategy(&serializers, VALUE_STRATEGY)?,
             registry: None,
             instance_timeout: own.millis(INSTANCE_TIMEOUT).unwrap_or_default(),
-            instances_max,
-            readers_max: own
-                .value::<u16>(READERS)
-                .map_or_else(|| consumers(READERS_MAX.into()), usize::from),
+            instances_max: instances_max.unwrap_or(INSTANCES_MAX),
+            consumer_bytes: 2 * prefetch_bytes + headwater_http::BATCH_BYTES,
+            has_instances_max: instances_max.is_some(),
+            has_readers_max: readers_max.is_some(),
+            readers_max: readers_max.unwrap_or(READERS_MAX).into(),
             fetch_wait: own.millis(FETCH_WAIT).unwrap_or_default(),
             fetch_bytes_min: own.number(FETCH_BYTES),
             answer_bytes_max: own.value(ANSWER_BYTES).unwrap_or_else(|| {
                 memory
-                    .cap_count(Budget::HttpConnections, instances_max, ANSWER_BYTES_MAX)
+                    .cap_count(Budget::HttpConnections, answers_count, ANSWER_BYTES_MAX)
                     .max(ANSWER_BYTES_MIN)
             }),
         };

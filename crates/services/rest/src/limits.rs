@@ -48,9 +48,9 @@ pub(crate) const INSTANCES_MAX: usize = 256;
 pub(crate) const READERS_MAX: u16 = 64;
 /// The default of `consumer.fetch.max.bytes`.
 pub(crate) const PREFETCH_BYTES: usize = 2 << 20;
-/// Under a memory limit, instances and streams fetch so many bytes ahead before their number is lowered.
+/// Under a memory limit, instances and streams still fetch so many bytes ahead.
 pub(crate) const PREFETCH_BYTES_MIN: usize = 256 << 10;
-/// The memory of an instance or a stream with that much. They each get half of the budget.
+/// The buffers of an instance or a stream with that much.
 pub(crate) const CONSUMER_BYTES: usize = 2 * PREFETCH_BYTES_MIN;
 /// Under a memory limit, the answers of all instances fit the budget for connections, but each may have this size.
 pub(crate) const ANSWER_BYTES_MIN: usize = 256 << 10;

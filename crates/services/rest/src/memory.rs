@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use headwater_http::{Memory, Reservation, Shape, Tier, text_cost};
 use headwater_registry_client::Definition;
 use headwater_registry_client::formats::limits::AVRO_OUTPUT_BYTES_MAX;
-use headwater_settings::full_name;
+use headwater_settings::{Charge, full_name};
 use serde_json::value::RawValue;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -48,6 +48,20 @@ pub(crate) fn defaults_cost(definition: &Definition) -> usize {
 }
 
 impl Call {
+    /// Takes the memory of an instance or a stream. If the operator has set their number, it cannot fail.
+    pub fn charge_consumer(&self, has_setting: bool) -> Outcome<Charge> {
+        let (account, bytes) = (&self.shared.consumers, self.shared.config.consumer_bytes);
+        if has_setting {
+            return Ok(account.charge(bytes));
+        }
+        account.try_charge(bytes).map_err(|shortage| {
+            Refusal::new(
+                429,
+                format_args!("{shortage} Close unused consumers, or raise that limit"),
+            )
+        })
+    }
+
     /// Waits for the memory to parse a schema with its imports, and to register it. `subject` gives their context.
     pub async fn reserve_for_schema(
         &self,

@@ -17,6 +17,7 @@ use headwater_client::internal::{BoxFuture, Page};
 use headwater_http::{Authorizer, Endpoint, Server, Service, StartError};
 use headwater_producer::Producer;
 use headwater_registry_client::formats::invalid_utf8_texts;
+use headwater_settings::{Account, Budget, Pool};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -45,6 +46,8 @@ pub(crate) struct Shared {
     pub instances: Instances,
     /// One permit for each stream of records.
     pub readers: Arc<Semaphore>,
+    /// The memory of the instances and the streams.
+    pub consumers: Account,
     stopping: watch::Receiver<bool>,
 }
 
@@ -102,6 +105,7 @@ impl RestProxy {
             subjects: SubjectCache::default(),
             instances: Instances::default(),
             readers: Arc::new(Semaphore::new(config.readers_max)),
+            consumers: Pool::of_process().account(Budget::RestConsumers),
             stopping,
             config,
         });
@@ -135,10 +139,11 @@ fn service(shared: &Arc<Shared>) -> Service {
     let router = router(&shared.config)
         .fallback(async || Refusal::new(404, "HTTP 404 Not Found"))
         .method_not_allowed_fallback(async || Refusal::new(405, "HTTP 405 Method Not Allowed"));
-    let counted = Arc::clone(shared);
+    let (counted, of_consumers) = (Arc::clone(shared), Arc::clone(shared));
     Service::new(SERVICE, router.with_state(Arc::clone(shared)))
         .guarded(shared.authorizer.clone(), ROUTES)
         .in_pieces(v3::has_records)
+        .with_account(shared.consumers.clone(), move || of_consumers.instances.holders())
         .with_estimate(crate::memory::estimate)
         .errors(|status, text| Refusal::of_server(status, text).into_response())
         .metrics(move |out| out.push_str(&metrics(&counted)))

@@ -1,8 +1,8 @@
 //! The server's sizes under a memory limit. Without one, each has its usual value.
 //!
-//! `Budget::PersistentQueries` gives half to the catalog with its queries, three eighths to their buffers, caches and
-//! stores, and the rest to the processing log, the producers and the last commands. `Budget::PushQueries` gives half
-//! to the state of push and pull queries, and the rest to their buffers and to the plans.
+//! The catalog, the queries and the state of push and pull queries borrow from the pool. Half of the share of
+//! `Budget::PersistentQueries` sizes the queries' buffers, caches and stores, the processing log, the producers and the last
+//! commands. Half of the share of `Budget::PushQueries` sizes their caches and the plans.
 
 use crate::access::SERVICE;
 use crate::config::SqlConfig;
@@ -11,14 +11,12 @@ use crate::limits::{
     PUSH_CACHE_BYTES_MAX, PUSH_QUERIES_MAX,
 };
 use crate::refusal::Refusal;
-use headwater_http::{Charge, MemoryBudget, Shape, text_cost};
+use headwater_http::{BATCH_BYTES, Shape, StoredState, text_cost};
 use headwater_producer::ProducerConfig;
 use headwater_settings::Budget::{PersistentQueries, PushQueries};
-use headwater_settings::Memory;
+use headwater_settings::{Account, Charge, Holders, Memory, Pool, Shortage};
 use headwater_sql_plan::{Catalog, Query};
 use headwater_sql_syntax::SourceKind;
-use std::fmt::Display;
-use std::sync::Arc;
 
 /// The estimated memory of a running query's clients and of their smallest buffers.
 const QUERY_BYTES: usize = 512 << 10;
@@ -32,65 +30,87 @@ const TOKEN_BYTES: usize = 16;
 const PREFETCH_BYTES_MIN: usize = 128 << 10;
 /// So much state is a part of the cost of each push or pull query, so a small one runs while the budget is full.
 const FREE_STATE_BYTES: usize = 256 << 10;
-/// The state of one query gets at most this fraction of the budget.
+/// The state of one query gets at most this fraction of the budget's ceiling.
 const STATE_FRACTION: usize = 2;
+/// The charge for a state changes in steps of this size, so that few rows take the pool's lock.
+const STATE_STEP_BYTES: usize = 64 << 10;
 
 pub(crate) struct Budgets {
-    pub catalog: Arc<MemoryBudget>,
+    pub catalog: StoredState,
+    /// The clients and buffers of push queries.
+    pub pushes: Account,
     /// The stores, groups, sorted rows and queued records of push and pull queries.
-    pub transient: Arc<MemoryBudget>,
+    pub transient: Account,
     /// The operator has not chosen the number of persistent queries.
     counts_queries: bool,
+    /// The same for push queries.
+    counts_pushes: bool,
 }
 
 impl Budgets {
     pub fn new(config: &SqlConfig) -> Self {
-        let half = |budget| Memory::of_process().bytes(budget).map(|bytes| bytes / 2);
+        let pool = Pool::of_process();
         Self {
-            catalog: MemoryBudget::of_state(
-                SERVICE,
-                "sql_catalog",
-                &config.http,
-                half(PersistentQueries),
-            ),
-            transient: MemoryBudget::new("transient_queries", half(PushQueries)),
+            catalog: StoredState::new(SERVICE, PersistentQueries, "sql_catalog", &config.http),
+            pushes: pool.account(PushQueries),
+            transient: pool.named_account(PushQueries, "transient_queries"),
             counts_queries: config.guards.persistent_queries_max.is_none(),
+            counts_pushes: config.guards.push_queries_max.is_none(),
         }
     }
 
     /// The memory of a catalog whose records weigh `records_bytes`. A paused query counts, so that it can resume.
     pub fn catalog_bytes(&self, catalog: &Catalog, records_bytes: usize) -> usize {
+        records_bytes + self.queries(catalog).map(|(_, bytes)| bytes).sum::<usize>()
+    }
+
+    /// The parts of [`Self::catalog_bytes`].
+    pub fn catalog_holders(&self, catalog: &Catalog, records_bytes: usize) -> Holders {
+        let queries = self.queries(catalog).map(|(query, bytes)| (query.id.to_string(), bytes));
+        queries.chain([("the definitions".to_owned(), records_bytes)]).collect()
+    }
+
+    fn queries<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = (&'a Query, usize)> {
+        let batch_bytes = self.catalog.batch_bytes();
         let queries = catalog.queries().filter(|_| self.counts_queries);
-        records_bytes + queries.map(query_bytes).sum::<usize>()
+        queries.map(move |query| (query, query_bytes(query) + batch_bytes))
+    }
+
+    /// Takes the memory of a push query's clients.
+    pub fn charge_push(&self) -> Result<Charge, Shortage> {
+        let bytes = QUERY_BYTES + BATCH_BYTES;
+        if self.counts_pushes {
+            self.pushes.try_charge(bytes)
+        } else {
+            Ok(self.pushes.charge(bytes))
+        }
     }
 }
 
 /// The stores, groups or sorted rows of one push or pull query.
 pub(crate) struct StateCharge {
-    budget: Arc<MemoryBudget>,
     charge: Charge,
     bytes: usize,
 }
 
 impl StateCharge {
-    pub fn new(budget: &Arc<MemoryBudget>) -> Self {
-        Self { budget: Arc::clone(budget), charge: budget.charge(), bytes: 0 }
+    pub fn new(account: &Account) -> Self {
+        Self { charge: account.charge(0), bytes: 0 }
     }
 
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The error continues a sentence such as "The queries".
-    pub fn resize(&mut self, bytes: usize) -> Result<(), String> {
-        let beyond = bytes.saturating_sub(FREE_STATE_BYTES);
-        if let Some(most) = self.budget.limit().map(|limit| limit / STATE_FRACTION)
-            && beyond > most
+    pub fn resize(&mut self, bytes: usize) -> Result<(), Shortage> {
+        let beyond = bytes.saturating_sub(FREE_STATE_BYTES).next_multiple_of(STATE_STEP_BYTES);
+        let account = self.charge.account();
+        if beyond > self.charge.bytes()
+            && account.ceiling().is_some_and(|most| beyond > most / STATE_FRACTION)
         {
-            self.budget.count_rejection();
-            return Err(format!("need more than {} KiB of memory for one query", most >> 10));
+            return Err(account.refuse());
         }
-        self.charge.resize(beyond).map_err(|over| over.to_string())?;
+        self.charge.try_resize(beyond)?;
         self.bytes = bytes;
         Ok(())
     }
@@ -111,9 +131,9 @@ pub(crate) fn record_bytes(key: &str, value: Option<&[u8]>) -> usize {
 }
 
 /// The error for a push or pull query that has outgrown the budget.
-pub(crate) fn query_too_large(over: impl Display) -> Refusal {
+pub(crate) fn query_too_large(shortage: Shortage) -> Refusal {
     Refusal::bad_statement(format_args!(
-        "the push and pull queries of this server {over}; read fewer rows or partitions, or keep the result in a table"
+        "the push and pull queries of this server need more than they can get. {shortage} Read fewer rows or partitions, or keep the result in a table"
     ))
 }
 
@@ -137,10 +157,6 @@ pub(crate) fn commands_bytes_max() -> usize {
 pub(crate) fn producer_bytes(usual: &ProducerConfig) -> usize {
     let bytes = Memory::of_process().cap_count(PersistentQueries, 32, usual.buffer_bytes);
     bytes.max(usual.request_bytes_max)
-}
-
-pub(crate) fn push_queries_max() -> usize {
-    Memory::of_process().cap_count(PushQueries, 2 * QUERY_BYTES, PUSH_QUERIES_MAX)
 }
 
 pub(crate) fn prefetch_bytes() -> usize {
@@ -167,7 +183,8 @@ mod tests {
 
     #[test]
     fn one_query_gets_half_of_the_budget_and_a_small_one_always_runs() {
-        let budget = MemoryBudget::new("a", Some(2 << 20));
+        let budget = Pool::of_process().account(PushQueries);
+        budget.set_max(Some(2 << 20), "a.setting");
         let [mut one, mut two, mut small] = [(); 3].map(|()| StateCharge::new(&budget));
         let half = FREE_STATE_BYTES + (1 << 20);
         assert!(one.resize(half + 1).is_err());

@@ -159,7 +159,7 @@ pub(crate) struct Guards {
 
     pub allows_inserts: bool,
     pub inserts_idle_time_max: Duration,
-    pub push_queries_max: usize,
+    pub push_queries_max: Option<usize>,
     pub persistent_queries_max: Option<usize>,
 }
 
@@ -315,7 +315,7 @@ impl Guards {
             inserts_idle_time_max: own
                 .value(INSERTS_IDLE_TIME)
                 .map_or(INSERTS_IDLE_TIME_MAX, Duration::from_secs),
-            push_queries_max: own.value(PUSH_QUERIES).unwrap_or_else(budgets::push_queries_max),
+            push_queries_max: own.value(PUSH_QUERIES),
             persistent_queries_max: own.value(PERSISTENT_QUERIES),
         })
     }

@@ -10,6 +10,7 @@ use crate::storage::log_dir::BrokerLogDir;
 use crate::waiting::after_job;
 use headwater_protocol::extension::balancer::{BalancerState, Downtime, Reserve, Traffic};
 use headwater_protocol::extension::clock::ClockReading;
+use headwater_protocol::extension::memory::{BudgetMemory, NodeMemory};
 use headwater_protocol::extension::monitoring::NodeHealth;
 use headwater_protocol::extension::{Compaction, WaitingProducer};
 use headwater_protocol::messages::describe_log_dirs::{
@@ -17,6 +18,7 @@ use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use headwater_protocol::wire::Str;
+use headwater_settings::{Budget, Usage};
 use headwater_types::{ErrorCode, Now, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,6 +55,9 @@ pub(super) fn handle(
     if NodeHealth::is_requested(&request.unknown_tagged_fields) {
         call.node.health().add_to(&mut response.unknown_tagged_fields);
     }
+    if NodeMemory::is_requested(&request.unknown_tagged_fields) {
+        describe_memory(call.node, now).add_to(&mut response.unknown_tagged_fields);
+    }
     if BalancerState::is_requested(&request.unknown_tagged_fields) {
         call.node.balancer_state(&call.view).add_to(&mut response.unknown_tagged_fields);
     }
@@ -64,6 +69,33 @@ pub(super) fn handle(
     let measure = measure_job(call.node, &call.view, partitions, details, now);
     let job = move || DescribeLogDirsResponse { results: measure(), ..response };
     after_job(call, job, |_, response| HandlerResult::Now(response.unwrap_or_else(error_response)))
+}
+
+/// Describes the memory pool for `cluster memory` and `cluster health`.
+fn describe_memory(node: &Node, now: Now) -> NodeMemory {
+    let number = |bytes: usize| bytes as u64;
+    let budget = |usage: Usage| BudgetMemory {
+        name: usage.name.to_owned(),
+        used_bytes: number(usage.used_bytes),
+        ceiling_bytes: usage.ceiling_bytes.map(number),
+        setting: usage.setting.as_deref().map(str::to_owned),
+        refusals: usage.refusals,
+        refused_ago_s: usage.refused_ms.map(|at_ms| now.monotonic_ms.saturating_sub(at_ms) / 1_000),
+        is_elastic: matches!(
+            usage.budget,
+            Budget::Frames | Budget::Compaction | Budget::Decompression | Budget::HttpRequests
+        ),
+        holders: usage.holders.into_iter().map(|(name, bytes)| (name, number(bytes))).collect(),
+    };
+    let (budgets, pool) = (node.memory_usage(now).into_iter().map(budget).collect(), node.memory());
+    let (used_bytes, ceiling_bytes) = pool.used_and_ceiling();
+    NodeMemory {
+        limit_bytes: pool.memory().limit().map(number),
+        resident_bytes: pool.resident_bytes().map(number),
+        pool_bytes: ceiling_bytes.map(number),
+        pool_used_bytes: number(used_bytes),
+        budgets,
+    }
 }
 
 /// The tagged field of each partition in a response.

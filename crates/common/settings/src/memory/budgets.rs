@@ -89,6 +89,8 @@ pub(super) struct Row {
     /// Its percentage of the broker's part, and of the services' part.
     pub percent: (usize, usize),
     pub kind: Kind,
+    /// The percentage of its share that sizes caches and buffers. Nothing counts those, so it is not lent.
+    pub buffers_percent: usize,
 }
 
 /// All budgets, in their declared order. A tenth of each part stays free for the allocator's overhead and for wrong
@@ -117,24 +119,30 @@ pub(super) const BUDGETS: [Row; 33] = [
     broker(Budget::SharePartitions, "share_partitions", 2, Kind::Promised),
     broker(Budget::ShareStates, "share_states", 1, Kind::Resident),
     services(Budget::HttpBodies, "http_bodies", 7, Kind::Promised),
-    services(Budget::HttpRequests, "http_requests", 18, Kind::Promised),
+    services(Budget::HttpRequests, "http_requests", 18, Kind::Fixed),
     services(Budget::SmallHttpRequests, "small_http_requests", 4, Kind::Fixed),
-    services(Budget::PushQueries, "push_queries", 12, Kind::Promised),
+    services(Budget::PushQueries, "push_queries", 12, Kind::Promised).with_buffers(50),
     services(Budget::RestConsumers, "rest_consumers", 8, Kind::Promised),
     services(Budget::RestEncoders, "rest_encoders", 2, Kind::Fixed),
-    services(Budget::HttpConnections, "http_connections", 4, Kind::Promised),
-    services(Budget::Schemas, "schemas", 6, Kind::Resident),
-    services(Budget::Connectors, "connectors", 10, Kind::Promised),
-    services(Budget::PersistentQueries, "persistent_queries", 15, Kind::Promised),
-    services(Budget::ConsoleReads, "console_reads", 4, Kind::Promised),
+    services(Budget::HttpConnections, "http_connections", 4, Kind::Fixed),
+    services(Budget::Schemas, "schemas", 6, Kind::Resident).with_buffers(25),
+    services(Budget::Connectors, "connectors", 10, Kind::Promised).with_buffers(40),
+    services(Budget::PersistentQueries, "persistent_queries", 15, Kind::Promised).with_buffers(50),
+    services(Budget::ConsoleReads, "console_reads", 4, Kind::Promised).with_buffers(50),
 ];
 
 const fn broker(budget: Budget, name: &'static str, percent: usize, kind: Kind) -> Row {
-    Row { budget, name, percent: (percent, 0), kind }
+    Row { budget, name, percent: (percent, 0), kind, buffers_percent: 0 }
 }
 
 const fn services(budget: Budget, name: &'static str, percent: usize, kind: Kind) -> Row {
-    Row { budget, name, percent: (0, percent), kind }
+    Row { budget, name, percent: (0, percent), kind, buffers_percent: 0 }
+}
+
+impl Row {
+    const fn with_buffers(self, buffers_percent: usize) -> Self {
+        Self { buffers_percent, ..self }
+    }
 }
 
 impl Budget {

@@ -3,7 +3,7 @@
 //! A budget that borrows keeps a quarter of its share as its reserve, and lends the rest. So the sum of all counts
 //! stays within the sum of the shares, unless the process is measured to be small.
 
-use super::budgets::{BUDGETS, Kind};
+use super::budgets::{BUDGETS, Kind, Row};
 use super::{Budget, Memory};
 
 /// A budget leaves this fraction of the memory that the others have not borrowed, so that a latecomer can borrow too.
@@ -25,7 +25,8 @@ impl Ledger {
     pub fn new(memory: Memory) -> Self {
         let reserves = BUDGETS.map(|row| memory.reserve(row.budget));
         let lending = BUDGETS.iter().filter(|row| row.kind != Kind::Fixed);
-        let shares: usize = lending.filter_map(|row| memory.bytes(row.budget)).sum();
+        let lent = |row: &Row| Some(memory.bytes(row.budget)? / 100 * (100 - row.buffers_percent));
+        let shares: usize = lending.filter_map(lent).sum();
         let common = shares - reserves.iter().sum::<usize>();
         Self { memory, used: [0; BUDGETS.len()], reserves, common }
     }
@@ -42,6 +43,11 @@ impl Ledger {
         if let Some(used) = self.used.get_mut(budget as usize) {
             *used = used.saturating_sub(before).saturating_add(after);
         }
+    }
+
+    /// The sum of all counts.
+    pub fn used(&self) -> usize {
+        self.used.iter().fold(0, |sum, used| sum.saturating_add(*used))
     }
 
     /// How much a budget may grow, in a process with this resident memory.

@@ -4,7 +4,7 @@
 //! Counts are estimates, so the pool of a program also looks at the resident memory before it refuses anything.
 
 use super::ledger::Ledger;
-use super::{Budget, Memory};
+use super::{Budget, Memory, Servers};
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,6 +15,8 @@ use std::sync::{Arc, Weak};
 const REPORT_PAUSE_MS: u64 = 60_000;
 /// [`Usage::holders`] has at most this many entries.
 const HOLDERS_MAX: usize = 5;
+/// A longer name of a holder is cut.
+const HOLDER_CHARS_MAX: usize = 200;
 /// The value of [`Counter::max`] without a fixed maximum.
 const NO_MAX: usize = usize::MAX - 1;
 
@@ -138,9 +140,23 @@ impl Pool {
         Account(counter)
     }
 
-    /// The state of all open accounts.
+    /// The state of all open accounts. Those of one name are added up.
     pub fn usage(&self) -> Vec<Usage> {
-        self.accounts().iter().map(Account::usage).collect()
+        Usage::merge(self.accounts().iter().map(Account::usage))
+    }
+
+    /// The sum of all charges, and the size to which it could grow now. That is `None` without a limit.
+    pub fn used_and_ceiling(&self) -> (usize, Option<usize>) {
+        let resident = self.resident_bytes();
+        let ledger = self.0.ledger.lock();
+        // This budget has no reserve and no account, so its room is the memory that anybody can borrow.
+        let free = ledger.room(Budget::Decoding, resident);
+        (ledger.used(), ledger.memory().limit().map(|_| ledger.used().saturating_add(free)))
+    }
+
+    /// Whether a broker shares it. Otherwise the services must call [`tick`](Self::tick).
+    pub fn has_broker(&self) -> bool {
+        self.memory().servers != Servers::Services
     }
 
     /// Notes the time of new refusals, and returns those that are due for a log line. Call it about once a second.
@@ -258,11 +274,19 @@ impl Account {
 
     /// Its state.
     pub fn usage(&self) -> Usage {
-        let (setting, refused_ms, holders) = {
+        let holders = self.0.details.lock().holders.clone();
+        let mut usage = self.usage_without_holders();
+        usage.set_holders(holders.map_or_else(Vec::new, |list| list()));
+        usage
+    }
+
+    /// Its state, without a walk through its holders.
+    pub fn usage_without_holders(&self) -> Usage {
+        let (setting, refused_ms) = {
             let details = self.0.details.lock();
-            (details.setting.clone(), details.refused_ms, details.holders.clone())
+            (details.setting.clone(), details.refused_ms)
         };
-        let mut usage = Usage {
+        Usage {
             budget: self.0.budget,
             name: self.0.name,
             used_bytes: self.used(),
@@ -271,9 +295,7 @@ impl Account {
             refusals: self.refusals(),
             refused_ms,
             holders: Vec::new(),
-        };
-        usage.set_holders(holders.map_or_else(Vec::new, |list| list()));
-        usage
+        }
     }
 
     fn shortage(&self) -> Shortage {
@@ -356,11 +378,37 @@ impl Drop for Charge {
 }
 
 impl Usage {
+    /// Adds up the entries of each name. They borrow the same free memory, so only the largest room counts.
+    pub fn merge(all: impl IntoIterator<Item = Usage>) -> Vec<Usage> {
+        let mut merged: Vec<Usage> = Vec::new();
+        for usage in all {
+            let Some(sum) = merged.iter_mut().find(|sum| sum.name == usage.name) else {
+                merged.push(usage);
+                continue;
+            };
+            let room = |it: &Usage| Some(it.ceiling_bytes?.saturating_sub(it.used_bytes));
+            let room = room(sum).zip(room(&usage)).map(|(one, other)| one.max(other));
+            sum.used_bytes = sum.used_bytes.saturating_add(usage.used_bytes);
+            sum.ceiling_bytes = room.map(|room| sum.used_bytes.saturating_add(room));
+            sum.setting = sum.setting.take().or(usage.setting);
+            sum.refusals += usage.refusals;
+            sum.refused_ms = sum.refused_ms.max(usage.refused_ms);
+            let holders = [std::mem::take(&mut sum.holders), usage.holders].concat();
+            sum.set_holders(holders);
+        }
+        merged
+    }
+
     /// Keeps the largest of these holders.
     pub fn set_holders(&mut self, mut holders: Holders) {
         holders.retain(|(_, bytes)| *bytes > 0);
         holders.sort_unstable_by(|one, other| other.1.cmp(&one.1).then(one.0.cmp(&other.0)));
         holders.truncate(HOLDERS_MAX);
+        for (name, _) in &mut holders {
+            if let Some((end, _)) = name.char_indices().nth(HOLDER_CHARS_MAX) {
+                name.truncate(end);
+            }
+        }
         self.holders = holders;
     }
 }
@@ -449,6 +497,17 @@ mod tests {
         assert_eq!(reports, [1, 0, 1]);
         assert_eq!(pool.tick(9 * REPORT_PAUSE_MS), []);
         assert_eq!(pool.usage()[0].refused_ms, Some(REPORT_PAUSE_MS));
+    }
+
+    #[test]
+    fn accounts_of_one_name_are_reported_together() {
+        let pool = Pool::new(small());
+        let accounts = [(); 2].map(|()| pool.account(Budget::Groups));
+        let _held = accounts.each_ref().map(|account| account.charge(MIB));
+        let [usage] = &pool.usage()[..] else { panic!("{:?}", pool.usage()) };
+        assert_eq!(usage.used_bytes, 2 * MIB);
+        assert_eq!(usage.ceiling_bytes, Some(2 * MIB + accounts[0].room()));
+        assert_eq!(pool.used_and_ceiling().0, 2 * MIB);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use headwater_client::admin::BrokerDescription;
 use headwater_client::{Address, AdminClient, CallError, Client, Connection, ConnectionConfig};
 use headwater_protocol::extension::WaitingProducer;
 use headwater_protocol::extension::balancer::{BalancerState, Reserve};
-use headwater_protocol::extension::memory::{Holders, NodeMemory};
+use headwater_protocol::extension::memory::NodeMemory;
 use headwater_protocol::extension::monitoring::{HEALTH_SOFTWARE, NodeHealth};
 use headwater_protocol::messages::describe_cluster::DescribeClusterRequest;
 use headwater_protocol::messages::describe_log_dirs::{
@@ -82,7 +82,7 @@ async fn ask(
     let mut request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
     NodeHealth::request(&mut request.unknown_tagged_fields);
     BalancerState::request(&mut request.unknown_tagged_fields);
-    Holders::OfShortBudgets.add_to(&mut request.unknown_tagged_fields);
+    NodeMemory::request(&mut request.unknown_tagged_fields);
     let first = async {
         let connection = connect(admin.client(), broker.id, &address).await?;
         describe(&connection, request).await.map(|response| (connection, response))

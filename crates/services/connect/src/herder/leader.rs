@@ -6,7 +6,7 @@ use super::shared::{Role, Shared};
 use super::{HerderError, Submission, held_reason};
 use crate::config::{WorkerConfig, joined};
 use crate::iceberg::is_managed;
-use crate::memory::{TABLES_FRACTION, connector_bytes};
+use crate::memory::{connector_bytes, tables_bytes};
 use crate::offsets::OffsetsError;
 use crate::plugins::Plugin;
 use crate::storage::config::{
@@ -288,17 +288,20 @@ impl Leader {
             _ => return Ok(()),
         };
         let tasks = if is_stopped { 1 } else { runtime.tasks_count(config).unwrap_or(1) };
-        let mut used = configs.read(Configs::bytes);
+        let batch_bytes = budget.batch_bytes();
+        let mut used = configs.read(|it| it.bytes(batch_bytes));
         if self.keeps_tables && !is_managed(config) {
             let tables: usize = configs.read(|it| {
-                it.connectors.values().filter(|it| is_managed(&it.config)).map(Stored::bytes).sum()
+                let managed = it.connectors.values().filter(|it| is_managed(&it.config));
+                managed.map(|it| it.bytes(batch_bytes)).sum()
             });
-            used += (budget.limit().unwrap_or(0) / TABLES_FRACTION).saturating_sub(tables);
+            used += tables_bytes(budget).saturating_sub(tables);
         }
-        let others = used.saturating_sub(stored.map_or(0, Stored::bytes));
-        budget.admit(used, others.saturating_add(connector_bytes(config, tasks))).map_err(|over| {
+        let others = used.saturating_sub(stored.map_or(0, |it| it.bytes(batch_bytes)));
+        let wanted = others.saturating_add(connector_bytes(config, tasks, batch_bytes));
+        budget.admit(used, wanted).map_err(|shortage| {
             HerderError::Invalid(format!(
-                "The connectors and their tasks would {over}. Lower tasks.max, delete connectors, or raise that setting or the memory limit."
+                "{shortage} Lower tasks.max, delete connectors, or raise that limit."
             ))
         })
     }

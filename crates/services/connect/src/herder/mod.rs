@@ -19,10 +19,11 @@ pub(crate) use crate::storage::status::{State, Status};
 pub(crate) use shared::Crew;
 
 use crate::config::joined;
-use crate::storage::config::{Configs, Restart};
+use crate::storage::config::Restart;
 use crate::storage::status::Key;
 use headwater_connector::{Json, Properties};
-use headwater_http::{MemoryBudget, PeerGroup, Principal};
+use headwater_http::{PeerGroup, Principal, StoredState};
+use headwater_settings::Holders;
 use leader::{Change, Job};
 use shared::{Role, Shared};
 use std::collections::BTreeMap;
@@ -159,13 +160,22 @@ impl Herder {
         self.shared.configs.read(|it| it.target(name) == TargetState::Stopped)
     }
 
-    pub(crate) fn budget(&self) -> Arc<MemoryBudget> {
+    pub(crate) fn budget(&self) -> StoredState {
         self.shared.budget.clone()
     }
 
     /// The estimated memory of all connectors and their tasks.
     pub(crate) fn used_bytes(&self) -> usize {
-        self.shared.configs.read(Configs::bytes)
+        let batch_bytes = self.shared.budget.batch_bytes();
+        self.shared.configs.read(|it| it.bytes(batch_bytes))
+    }
+
+    /// The same for each connector.
+    pub(crate) fn holders(&self) -> Holders {
+        let batch_bytes = self.shared.budget.batch_bytes();
+        self.shared.configs.read(|it| {
+            it.connectors.iter().map(|(name, it)| (name.clone(), it.bytes(batch_bytes))).collect()
+        })
     }
 
     pub(crate) fn peers(&self) -> &PeerGroup {

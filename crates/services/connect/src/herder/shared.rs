@@ -11,7 +11,7 @@ use crate::storage::status::Statuses;
 use crate::task::{Runtime, TaskHandle};
 use futures_util::FutureExt;
 use headwater_client::AdminClient;
-use headwater_http::{Endpoint, MemoryBudget, PeerGroup, StartError};
+use headwater_http::{Endpoint, PeerGroup, StartError, StoredState};
 use headwater_state_topic::Fencing;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ pub(super) struct Shared {
     pub configs: Log<Configs>,
     pub statuses: Log<Statuses>,
     pub runtime: Runtime,
-    pub budget: Arc<MemoryBudget>,
+    pub budget: StoredState,
     pub reports: Reports,
     /// The tasks of this worker, by connector and number.
     pub handles: Mutex<BTreeMap<(String, usize), TaskHandle>>,

@@ -97,6 +97,7 @@ pub(crate) fn service(
         take_overs: Arc::new(tokio::sync::Semaphore::new(take_over::TAKE_OVERS_MAX)),
     });
     let (for_ready, for_metrics, herder) = (api.clone(), api.clone(), api.herder.clone());
+    let for_holders = herder.clone();
     let handle = move |request: Request| {
         let api = api.clone();
         async move { api.handle(request).await.unwrap_or_else(Refusal::into_response) }
@@ -106,7 +107,7 @@ pub(crate) fn service(
         .metrics(move |out| out.push_str(&for_metrics.metrics().to_string()))
         .errors(error_answer)
         .errors_below(catalog::PREFIX, catalog::error_answer)
-        .with_budget(herder.budget(), move |_| herder.used_bytes())
+        .with_state(herder.budget(), move || herder.used_bytes(), move || for_holders.holders())
         .with_estimate(memory::estimate)
         .guarded(authorizer, ROUTES)
 }

@@ -67,8 +67,8 @@ pub(crate) struct Stored {
 
 impl Stored {
     /// The estimated memory of the connector and its tasks.
-    pub fn bytes(&self) -> usize {
-        crate::memory::connector_bytes(&self.config, self.own_tasks())
+    pub fn bytes(&self, batch_bytes: usize) -> usize {
+        crate::memory::connector_bytes(&self.config, self.own_tasks(), batch_bytes)
     }
 
     fn task_class(&self) -> Option<&str> {
@@ -132,8 +132,8 @@ impl Configs {
         Self { drill: is_drill(id).then(|| id.to_owned()), ..Self::default() }
     }
 
-    pub fn bytes(&self) -> usize {
-        self.connectors.values().map(Stored::bytes).sum()
+    pub fn bytes(&self, batch_bytes: usize) -> usize {
+        self.connectors.values().map(|stored| stored.bytes(batch_bytes)).sum()
     }
 
     pub fn drill(&self) -> Option<&str> {

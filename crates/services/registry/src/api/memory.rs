@@ -4,16 +4,15 @@ use super::Call;
 use crate::error::{Code, Refusal};
 use crate::store::{Record, Schema, contract_cost};
 use axum::http::StatusCode;
-use headwater_http::{HttpSettings, MemoryBudget, Shape, Tier};
+use headwater_http::{HttpSettings, Shape, StoredState, Tier};
 use headwater_settings::{Budget, Memory};
 use serde::Serialize;
-use std::sync::Arc;
 
 /// A schema of this estimated memory needs no reservation, because only a few requests parse at one time.
 const FREE_COST_BYTES: usize = 16 << 20;
-/// Under a memory limit, each such request gets this fraction of the budget. The store gets three quarters.
+/// Under a memory limit, each such request gets this fraction of the budget's share.
 const FREE_COST_FRACTION: usize = 16;
-/// Contexts stay after their deletion, so they get only this fraction of the store's budget.
+/// Contexts stay after their deletion, so they get only this fraction of the store's ceiling.
 const CONTEXTS_FRACTION: usize = 16;
 
 /// The estimated memory of new metadata and rules. They stay in memory, unlike a schema's parsed form.
@@ -22,9 +21,8 @@ const CONTRACT_BYTES_MAX: usize = 8 << 20;
 /// A request copies metadata and rules about so often, to merge, compare and store them.
 const CONTRACT_COPIES: usize = 6;
 
-pub(crate) fn store_budget(settings: &HttpSettings) -> Arc<MemoryBudget> {
-    let derived = Memory::of_process().bytes(Budget::Schemas).map(|bytes| bytes / 4 * 3);
-    MemoryBudget::of_state("registry", "schemas", settings, derived)
+pub(crate) fn store_budget(settings: &HttpSettings) -> StoredState {
+    StoredState::new("registry", Budget::Schemas, "schemas", settings)
 }
 
 pub(crate) fn estimate(_path: &str, body: &[u8]) -> (Tier, usize) {
@@ -35,17 +33,17 @@ impl Call<'_> {
     /// Rejects records that would grow the store beyond its budget.
     pub(super) fn admit_records(self, records: &[Record]) -> Result<(), Refusal> {
         let (used, budget) = (self.store.bytes, &self.policy.budget);
-        if let Some(limit) = budget.limit()
-            && self.store.grown_contexts_bytes(records) > Some(limit / CONTEXTS_FRACTION)
+        if let Some(bytes) = self.store.grown_contexts_bytes(records)
+            && budget.account().ceiling().is_some_and(|most| bytes > most / CONTEXTS_FRACTION)
         {
-            budget.count_rejection();
+            budget.account().refuse();
             return Err(Code::NotPermitted.because(format_args!(
                 "The contexts would need more than 1/{CONTEXTS_FRACTION} of the schemas' memory. Use an existing context, or raise max.state.memory.size or the memory limit."
             )));
         }
-        budget.admit(used, used + self.store.growth(records)).map_err(|over| {
+        budget.admit(used, used + self.store.growth(records)).map_err(|shortage| {
             Code::NotPermitted.because(format_args!(
-                "The schemas would {over}. Delete subjects permanently, or raise that setting or the memory limit."
+                "{shortage} Delete subjects permanently, or raise that limit."
             ))
         })
     }

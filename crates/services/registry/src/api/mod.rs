@@ -22,7 +22,7 @@ pub use routes::ROUTES;
 
 use crate::error::{Code, Refusal};
 use crate::store::{Config, Deleted, Guid, Mode, Record, RuleSet, Schema, Store, Subject, Version};
-use headwater_http::MemoryBudget;
+use headwater_http::StoredState;
 use serde::Serialize;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct Policy {
     /// The Kafka cluster's id.
     pub cluster_id: String,
     pub group_id: String,
-    pub budget: Arc<MemoryBudget>,
+    pub budget: StoredState,
 }
 
 #[derive(Debug)]

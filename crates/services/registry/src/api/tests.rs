@@ -12,7 +12,7 @@ mod settings;
 use super::{Policy, Request, decide};
 use crate::store::{Config, Store};
 use bytes::Bytes;
-use headwater_http::{MemoryBudget, Operation, Resource, topic_of_subject};
+use headwater_http::{Operation, Resource, StoredState, topic_of_subject};
 use headwater_schemas::Compatibility;
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ impl Rig {
             mode_is_mutable: true,
             cluster_id: "c".into(),
             group_id: "g".into(),
-            budget: MemoryBudget::new("schemas", None),
+            budget: memory::budget(None),
         };
         Self { store: Store::default(), policy, log: Vec::new(), grants: None }
     }

@@ -2,8 +2,9 @@
 //!
 //! Each version counts its schema, also if it shares it with others, because a listing repeats the schema.
 
-use super::{Config, Record, Schema, Store, Subject};
+use super::{Config, Record, Schema, Store, Subject, Version};
 use headwater_http::Shape;
+use headwater_settings::Holders;
 use serde::Serialize;
 
 /// An entry of one index.
@@ -38,6 +39,15 @@ pub(super) fn of_config(scope: &Subject, config: &Config) -> usize {
 }
 
 impl Store {
+    /// The memory of each subject's versions.
+    pub(crate) fn holders(&self) -> Holders {
+        let weigh = |(subject, versions): (&Subject, &Vec<Version>)| {
+            let bytes = versions.iter().map(|it| of_version(subject, &it.registered.schema));
+            (subject.as_str().to_owned(), bytes.sum())
+        };
+        self.subjects.iter().map(weigh).collect()
+    }
+
     /// The memory of all contexts after these records, if they add one. A context's memory never returns.
     pub(crate) fn grown_contexts_bytes(&self, records: &[Record]) -> Option<usize> {
         let new = records.iter().filter_map(|record| match record {

@@ -11,7 +11,7 @@ use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use headwater_consumer::{Consumer, ConsumerError, StartAt, TopicPartition};
 use headwater_http::{Operation, Permissions, Principal, Resource};
-use headwater_settings::full_name;
+use headwater_settings::{Charge, Holders, full_name};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -88,9 +88,11 @@ impl Instance {
 type Key = (Principal, String, String);
 /// It is empty for a request that has waited while the instance ended.
 type Slot = Arc<Turns<Option<Instance>>>;
+/// The sender closes [`Instance::listed`].
+type Listed = (Slot, watch::Sender<()>, Charge);
 
 #[derive(Default)]
-pub(crate) struct Instances(Mutex<BTreeMap<Key, (Slot, watch::Sender<()>)>>);
+pub(crate) struct Instances(Mutex<BTreeMap<Key, Listed>>);
 
 /// The sole use of an instance. Its idle time begins when this is dropped.
 pub(super) struct Turn(OwnedMappedMutexGuard<Option<Instance>, Instance>);
@@ -98,6 +100,15 @@ pub(super) struct Turn(OwnedMappedMutexGuard<Option<Instance>, Instance>);
 impl Instances {
     pub fn count(&self) -> usize {
         self.0.lock().len()
+    }
+
+    /// The memory of each user's instances in each group.
+    pub fn holders(&self) -> Holders {
+        let mut sums = BTreeMap::<String, usize>::new();
+        for ((owner, group, _), (.., charge)) in &*self.0.lock() {
+            *sums.entry(format!("{} in {group}", owner.as_str())).or_default() += charge.bytes();
+        }
+        sums.into_iter().collect()
     }
 
     pub(super) fn insert(
@@ -119,14 +130,15 @@ impl Instances {
             );
             return Err(Refusal::new(429, message));
         }
+        let charge = call.charge_consumer(call.shared.config.has_instances_max)?;
         let (listing, listed) = watch::channel(());
-        all.insert(key, (Arc::new(Turns::new(Some(create(listed)?))), listing));
+        all.insert(key, (Arc::new(Turns::new(Some(create(listed)?))), listing, charge));
         Ok(())
     }
 
     /// A request that waits for records ends at once, and gives its records back.
     pub(super) async fn remove(&self, call: &Call) -> Outcome<Instance> {
-        let slot = self.0.lock().remove(&key(call, call.name("instance"))).map(|(slot, _)| slot);
+        let slot = self.0.lock().remove(&key(call, call.name("instance"))).map(|(slot, ..)| slot);
         let mut instance = slot.ok_or_else(missing)?.lock().await.take().ok_or_else(missing)?;
         instance.settle_last_page().await;
         Ok(instance)
@@ -135,7 +147,7 @@ impl Instances {
     /// Lets all consumers leave their groups. It commits nothing, because the last answers may not have arrived.
     pub async fn close_all(&self) {
         let slots = std::mem::take(&mut *self.0.lock());
-        let closing = slots.into_values().map(async |(slot, _)| {
+        let closing = slots.into_values().map(async |(slot, ..)| {
             if let Some(instance) = slot.lock().await.take() {
                 // Only a commit could fail.
                 let _ = instance.consumer.close().await;
@@ -149,7 +161,7 @@ impl Call {
     /// Waits for the earlier requests to the path's instance.
     pub(super) async fn instance(&self) -> Outcome<Turn> {
         let key = key(self, self.name("instance"));
-        let slot = self.shared.instances.0.lock().get(&key).map(|(slot, _)| Arc::clone(slot));
+        let slot = self.shared.instances.0.lock().get(&key).map(|(slot, ..)| Arc::clone(slot));
         let guard = slot.ok_or_else(missing)?.lock_owned().await;
         let turn = OwnedMutexGuard::try_map(guard, Option::as_mut).map(Turn);
         let mut turn = turn.map_err(|_| missing())?;
@@ -163,7 +175,7 @@ impl Call {
 pub(crate) async fn expire(shared: Arc<Shared>) {
     while timeout(EXPIRY_INTERVAL, shared.stopped()).await.is_err() {
         let acls = permissions_of_any_owner(&shared).await;
-        shared.instances.0.lock().retain(|(owner, group, name), (slot, _)| {
+        shared.instances.0.lock().retain(|(owner, group, name), (slot, ..)| {
             let Ok(mut instance) = slot.try_lock() else { return true };
             let is_denied = acls.as_ref().is_some_and(|acls| {
                 let permissions = acls.of(owner.clone()).doing("keep a consumer instance");

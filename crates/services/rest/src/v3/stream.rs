@@ -61,6 +61,7 @@ pub(crate) async fn records(call: Call) -> Outcome {
         let setting = full_name("rest", "stream.readers.max");
         Refusal::new(429, format_args!("The proxy serves {most} streams ({setting})"))
     })?;
+    let place = (place, call.charge_consumer(shared.config.has_readers_max)?);
     if [wishes.key_format, wishes.value_format]
         .iter()
         .flatten()

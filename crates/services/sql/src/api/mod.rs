@@ -24,7 +24,7 @@ use bytes::Bytes;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::Page;
 use headwater_formats::{invalid_utf8_texts, replaced_surrogates};
-use headwater_http::{Memory, MemoryBudget, Service, sender_of, shortened};
+use headwater_http::{Memory, Service, sender_of, shortened};
 use headwater_sql_plan::pull::Form;
 use headwater_streams::internal::invalid_header_names;
 use serde::de::DeserializeOwned;
@@ -48,17 +48,23 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
         .fold(Router::new(), |router, (path, handler)| router.route(path, handler))
         .fallback(async || Refusal::new(40400, "the server has no such path"))
         .with_state(Arc::clone(shared));
-    let (measured, budgeted) = (Arc::clone(shared), Arc::clone(shared));
+    let [measured, budgeted, of_catalog, of_pushes] = [(); 4].map(|()| Arc::clone(shared));
+    let catalog_bytes = move || {
+        let content = budgeted.catalogue.now();
+        budgeted.budgets.catalog_bytes(&content.catalog, content.records_bytes(&[]))
+    };
+    let catalog_holders = move || {
+        let content = of_catalog.catalogue.now();
+        of_catalog.budgets.catalog_holders(&content.catalog, content.records_bytes(&[]))
+    };
     Service::new(SERVICE, router)
         .guarded(shared.authorizer.clone(), ROUTES)
         .with_http2()
         .with_estimate(crate::memory::estimate)
         .metrics(move |out| out.push_str(&metrics(&measured).to_string()))
-        .with_budget(Arc::clone(&shared.budgets.transient), MemoryBudget::charged_bytes)
-        .with_budget(Arc::clone(&shared.budgets.catalog), move |_| {
-            let content = budgeted.catalogue.now();
-            budgeted.budgets.catalog_bytes(&content.catalog, content.records_bytes(&[]))
-        })
+        .with_account(shared.budgets.transient.clone(), Vec::new)
+        .with_account(shared.budgets.pushes.clone(), move || of_pushes.pushes.holders())
+        .with_state(shared.budgets.catalog.clone(), catalog_bytes, catalog_holders)
         .in_pieces(|path| path == INSERTS_PATH)
         .errors(|status, text| refusal(status, text).into_response())
 }

@@ -235,9 +235,9 @@ fn check_budget(shared: &Shared, before: &Content, after: &Catalog, changes: &[C
     }
     let used = budgets.catalog_bytes(&before.catalog, before.records_bytes(&[]));
     let wanted = budgets.catalog_bytes(after, before.records_bytes(changes));
-    budgets.catalog.admit(used, wanted).map_err(|over| {
+    budgets.catalog.admit(used, wanted).map_err(|shortage| {
         Refusal::bad_statement(format_args!(
-            "the streams, tables, types and queries would {over}; drop some, or raise that setting or the memory limit"
+            "the catalog cannot grow. {shortage} Drop some streams, tables, types or queries, or raise that limit"
         ))
     })
 }

@@ -6,6 +6,7 @@ use super::{Reply, attended, on_own_thread};
 use crate::access::{Caller, sources_of};
 use crate::budgets::{push_cache_bytes_max, query_too_large};
 use crate::catalogue::Content;
+use crate::limits::PUSH_QUERIES_MAX;
 use crate::limits::{PUSH_CACHE_BYTES_MAX, PUSH_FLUSH_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
 use crate::session::{Session, starts_at_end};
@@ -13,8 +14,8 @@ use crate::shared::Shared;
 use crate::topics;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
-use headwater_http::{Charge, Operation, Principal, text_cost};
-use headwater_settings::full_name;
+use headwater_http::{Operation, Principal, text_cost};
+use headwater_settings::{Charge, Holders, full_name};
 use headwater_sql_plan::pull::{Ending, push_id_prefix};
 use headwater_sql_plan::{Push, PushRow, Runtime, Settings};
 use headwater_sql_syntax::Query;
@@ -51,9 +52,19 @@ struct Running {
     caller: Principal,
     sql: String,
     closed: Arc<Notify>,
+    charge: Charge,
 }
 
 impl Pushes {
+    /// The memory of each caller's queries.
+    pub fn holders(&self) -> Holders {
+        let mut sums = BTreeMap::<String, usize>::new();
+        for query in self.running.lock().values() {
+            *sums.entry(query.caller.as_str().to_owned()).or_default() += query.charge.bytes();
+        }
+        sums.into_iter().collect()
+    }
+
     pub fn count(&self) -> usize {
         self.running.lock().len()
     }
@@ -103,23 +114,29 @@ impl Place {
         sql: String,
     ) -> Outcome<Self> {
         caller.need_on_topics(Operation::Read, &topics)?;
-        let mut statement = shared.budgets.transient.charge();
         let bytes = text_cost(&sql).saturating_sub(FREE_STATEMENT_BYTES);
-        statement.resize(bytes).map_err(query_too_large)?;
+        let statement = shared.budgets.transient.try_charge(bytes).map_err(query_too_large)?;
         let (id, closed) = (format!("{prefix}{}", environment::seed() >> 1), Arc::default());
-        let (mut running, most) =
-            (shared.pushes.running.lock(), shared.config.guards.push_queries_max);
+        let most = shared.config.guards.push_queries_max.unwrap_or(PUSH_QUERIES_MAX);
+        let mut running = shared.pushes.running.lock();
         if running.len() >= most {
-            shared.budgets.transient.count_rejection();
             let message = format!(
                 "the server may run {most} push queries ({})",
                 full_name("sql", "ksql.max.push.queries")
             );
             return Err(Refusal::new(42900, message));
         }
+        let charge = shared.budgets.charge_push().map_err(|shortage| {
+            Refusal::new(42900, format!("the server cannot run another push query. {shortage}"))
+        })?;
         running.insert(
             id.clone(),
-            Running { caller: caller.principal().clone(), sql, closed: Arc::clone(&closed) },
+            Running {
+                caller: caller.principal().clone(),
+                sql,
+                closed: Arc::clone(&closed),
+                charge,
+            },
         );
         drop(running);
         Ok(Self { shared, id, closed, caller, topics, _statement: statement })

@@ -12,10 +12,9 @@ use headwater_client::admin::OffsetSpec;
 use headwater_consumer::{
     Batch, Consumer, ConsumerError, Isolation, OffsetReset, Settings, StartAt, TopicPartition,
 };
-use headwater_http::{Charge, MemoryBudget};
+use headwater_settings::{Budget, Charge, Memory, Pool};
 use headwater_streams::internal::{Inputs, Next};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -39,7 +38,6 @@ pub(crate) struct Reader {
     /// The keys and values in `inputs`. The charge has those beyond two prefetches.
     queued_bytes: usize,
     charge: Charge,
-    budget: Arc<MemoryBudget>,
     checked: Instant,
     warnings: Throttle,
     /// The reader leaves out the records that came after its start.
@@ -87,8 +85,7 @@ impl Reader {
             sources,
             inputs,
             queued_bytes: 0,
-            charge: shared.budgets.transient.charge(),
-            budget: Arc::clone(&shared.budgets.transient),
+            charge: shared.budgets.transient.charge(0),
             checked,
             warnings: Throttle::default(),
             is_bounded: false,
@@ -100,8 +97,8 @@ impl Reader {
 
     /// For the server's own work, which other queries must not fail.
     pub fn without_budget(self) -> Self {
-        let budget = MemoryBudget::new("", None);
-        Self { charge: budget.charge(), budget, ..self }
+        let unlimited = Pool::new(Memory::default()).account(Budget::PushQueries);
+        Self { charge: unlimited.charge(0), ..self }
     }
 
     /// The next record, if no partition can have an older one. `time_of` gives the time of a record.
@@ -132,10 +129,10 @@ impl Reader {
         }
         let beyond = self.queued_bytes.saturating_sub(2 * prefetch_bytes());
         // While the budget is full, two more prefetches are free.
-        if let Err(over) = self.charge.resize(beyond)
+        if !self.charge.resize_if_room(beyond)
             && beyond > self.charge.bytes() + 2 * prefetch_bytes()
         {
-            return Err(query_too_large(over));
+            return Err(query_too_large(self.charge.account().refuse()));
         }
         let records_max =
             if self.queued_bytes > queued_bytes_max() { 0 } else { QUEUED_RECORDS_MAX };
@@ -206,8 +203,11 @@ impl Reader {
 
     /// The bytes that one partition may add to full queues.
     fn share_bytes(&self) -> Option<usize> {
-        let limit = self.budget.limit().filter(|_| self.queued_bytes > prefetch_bytes())?;
-        let left = (limit + self.charge.bytes()).saturating_sub(self.budget.charged_bytes());
+        let account = self.charge.account();
+        if self.queued_bytes <= prefetch_bytes() || !account.is_limited() {
+            return None;
+        }
+        let left = account.room().saturating_add(self.charge.bytes());
         Some((left / QUEUES_FRACTION).max(prefetch_bytes()) / self.sources.len().max(1))
     }
 

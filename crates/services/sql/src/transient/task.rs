@@ -7,6 +7,7 @@ use crate::limits::PUSH_STORE_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::{Shared, now_ms};
 use crate::throttle::Throttle;
+use headwater_settings::Shortage;
 use headwater_streams::internal::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
 };
@@ -156,7 +157,7 @@ struct Store {
 }
 
 impl Store {
-    fn update_charge(&mut self) -> Result<(), String> {
+    fn update_charge(&mut self) -> Result<(), Shortage> {
         let mut charge = self.charge.lock();
         let bytes = charge.bytes() - self.charged_bytes + self.bytes;
         charge.resize(bytes).map(|()| self.charged_bytes = self.bytes)
@@ -184,11 +185,11 @@ impl ByteStore for Store {
         self.entries.put(key, value)?;
         let need = match self.update_charge() {
             Ok(()) if used <= PUSH_STORE_BYTES_MAX => return Ok(()),
-            Ok(()) => format!("need more than {} MiB", PUSH_STORE_BYTES_MAX >> 20),
-            Err(over) => over,
+            Ok(()) => format!("{} MiB.", PUSH_STORE_BYTES_MAX >> 20),
+            Err(shortage) => format!("they can get. {shortage}"),
         };
         Err(StoreError::new(format_args!(
-            "the push queries of this server {need}; keep the result in a table"
+            "the push queries of this server need more than {need} Keep the result in a table"
         )))
     }
 

@@ -7,7 +7,7 @@ use crate::progress::shown_bytes;
 use crate::remedies::failures_of;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_operations::cluster::memory::{self, Broker, Budget, Report};
+use headwater_operations::cluster::memory::{self, Broker, Report};
 use headwater_types::BrokerId;
 use std::io::{self, Write};
 
@@ -72,17 +72,10 @@ fn budgets(broker: &Broker) -> Table {
             budget.ceiling_bytes.map(shown_bytes).unwrap_or_default(),
             budget.refusals.to_string(),
             budget.state.to_owned(),
-            setting(budget),
+            budget.setting.clone().unwrap_or_default(),
         ]);
     }
     table
-}
-
-fn setting(budget: &Budget) -> String {
-    match (&budget.setting, budget.setting_bytes) {
-        (Some(name), Some(bytes)) => format!("{name}={bytes}"),
-        _ => String::new(),
-    }
 }
 
 fn holders(broker: &Broker) -> Table {

@@ -48,10 +48,7 @@ pub fn make_advice(findings: &mut [Finding]) {
 impl Shortages {
     fn add(&mut self, subject: String, budget: &BudgetMemory) {
         self.subjects.push(subject);
-        let raise = match (&budget.setting, budget.setting_bytes) {
-            (Some(setting), Some(_)) => Some(format!("raise {setting}")),
-            _ => None,
-        };
+        let raise = budget.setting.as_ref().map(|setting| format!("raise {setting}"));
         for step in [release_step(&budget.name).map(str::to_owned), raise].into_iter().flatten() {
             if !self.steps.contains(&step) {
                 self.steps.push(step);
@@ -81,7 +78,7 @@ fn release_step(budget: &str) -> Option<&'static str> {
         "schemas" => "delete unused subjects permanently",
         "connectors" => "delete unused connectors, or lower their tasks.max",
         "sql_catalog" => "drop unused streams, tables and queries",
-        "transient_queries" => "end unused push queries",
+        "push_queries" | "transient_queries" => "end unused push queries",
         "rest_consumers" => "delete the REST proxy's unused consumers",
         _ => return None,
     })
@@ -154,7 +151,7 @@ mod tests {
             (160, groups(1, None), Some(Severity::Warning)),
             (1, groups(1, Some(RECENT_REFUSAL_S - 1)), Some(Severity::Critical)),
             (1, groups(1, Some(RECENT_REFUSAL_S)), None),
-            (100, BudgetMemory { is_elastic: true, ..groups(100, Some(0)) }, None),
+            (100, BudgetMemory { is_elastic: true, ..groups(100, None) }, None),
         ] {
             let found = judge(pool_used_mib, budget.clone());
             let severities: Vec<_> = found.iter().map(|it| it.severity).collect();
@@ -164,11 +161,7 @@ mod tests {
 
     #[test]
     fn a_finding_names_the_budget_its_holder_and_the_fix_and_blocks_no_restart() {
-        let set = BudgetMemory {
-            setting: Some("a.b".into()),
-            setting_bytes: Some(100 * MIB),
-            ..groups(99, Some(7))
-        };
+        let set = BudgetMemory { setting: Some("a.b".into()), ..groups(99, Some(7)) };
         let mut found = judge(99, set);
         let subject = "groups on broker 1 (99.0 MiB of 100.0 MiB; last refusal 7 s ago; largest holder \
                        User:a with 1.0 MiB)";

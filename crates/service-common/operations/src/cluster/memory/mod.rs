@@ -8,7 +8,7 @@ use crate::report::{ItemError, noted};
 use futures_util::future::join_all;
 use headwater_client::{AdminClient, AdminError, Destination, Refusal, Subject};
 use headwater_protocol::ApiKey;
-use headwater_protocol::extension::memory::{BudgetMemory, Holders, NodeMemory};
+use headwater_protocol::extension::memory::{BudgetMemory, NodeMemory};
 use headwater_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use headwater_types::BrokerId;
 use serde::Serialize;
@@ -34,7 +34,7 @@ pub struct Broker {
     pub limit_bytes: Option<u64>,
     /// The memory of the process in RAM.
     pub resident_bytes: Option<u64>,
-    /// The part of the limit that the budgets share.
+    /// The size to which the budgets together could grow now.
     pub pool_bytes: Option<u64>,
     /// The part of the pool that is taken.
     pub pool_used_bytes: u64,
@@ -55,10 +55,8 @@ pub struct Budget {
     pub used_bytes: u64,
     /// The size to which it could grow now.
     pub ceiling_bytes: Option<u64>,
-    /// The setting that can give it a fixed maximum.
+    /// The setting that has fixed its ceiling.
     pub setting: Option<String>,
-    /// That maximum, if it is set.
-    pub setting_bytes: Option<u64>,
     /// The refusals since the process started.
     pub refusals: u64,
     /// The time since the last one.
@@ -105,7 +103,7 @@ pub async fn describe(admin: &AdminClient, brokers: &[BrokerId]) -> Result<Repor
 async fn ask(admin: &AdminClient, broker: BrokerId) -> Result<Option<NodeMemory>, AdminError> {
     let (api, destination) = (ApiKey::DescribeLogDirs, Destination::Broker(broker));
     let mut request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-    Holders::OfAllBudgets.add_to(&mut request.unknown_tagged_fields);
+    NodeMemory::request(&mut request.unknown_tagged_fields);
     let call = tokio::time::timeout(PROBE_TIMEOUT, admin.client().call(&destination, &request));
     let response = call.await.map_err(|_| timed_out(api))??;
     match Refusal::from_code(api, || Subject::Broker(broker), response.error_code, None) {
@@ -142,7 +140,6 @@ fn budget(memory: BudgetMemory) -> Budget {
         used_bytes: memory.used_bytes,
         ceiling_bytes: memory.ceiling_bytes,
         setting: memory.setting,
-        setting_bytes: memory.setting_bytes,
         refusals: memory.refusals,
         refused_ago_s: memory.refused_ago_s,
         holders: memory.holders.into_iter().map(|(name, bytes)| Holder { name, bytes }).collect(),

@@ -2,7 +2,7 @@
 
 use crate::calls::Items;
 use crate::failure::{Failure, Outcome};
-use crate::memory::{LONG_READINGS, READING_BYTES, SHORT_READINGS, readings_max};
+use crate::memory::{LONG_READINGS, SHORT_READINGS, charge_reading};
 use crate::session::Session;
 use futures_util::stream::{self, StreamExt};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) struct Readings {
 
 impl Default for Readings {
     fn default() -> Readings {
-        let places = || Arc::new(Semaphore::new(readings_max(READINGS_MAX)));
+        let places = || Arc::new(Semaphore::new(READINGS_MAX));
         Readings { short: places(), long: places() }
     }
 }
@@ -80,16 +80,11 @@ pub(super) async fn start<T: Send + 'static>(
         Length::Long => (long, &LONG_READINGS, "filters, downloads and live views"),
     };
     let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire_owned()).await else {
-        budget.count_rejection();
-        return Err(busy(format!(
-            "The console already runs {} {kind}",
-            readings_max(READINGS_MAX)
-        )));
+        return Err(busy(format!("The console already runs {READINGS_MAX} {kind}")));
     };
-    let mut charge = budget.charge();
-    charge
-        .resize(READING_BYTES)
-        .map_err(|over| busy(format!("The {kind} of all clusters {over}")))?;
+    let charge = charge_reading(budget, WAIT_MAX).await;
+    let charge =
+        charge.map_err(|shortage| busy(format!("{shortage} The console runs too many {kind}")))?;
     let (sender, mut receiver) = mpsc::channel(1);
     let runtime = Handle::current();
     let thread = tokio::task::spawn_blocking(move || {

@@ -1,6 +1,13 @@
 //! The budget of the store.
 
 use super::*;
+use headwater_settings::{Budget, Pool};
+
+pub(super) fn budget(max_bytes: Option<usize>) -> StoredState {
+    let account = Pool::of_process().account(Budget::Schemas);
+    account.set_max(max_bytes, "a.setting");
+    StoredState::of(account)
+}
 
 #[test]
 fn a_registry_above_its_budget_rejects_only_growth_and_deletions_free_all_bytes() {
@@ -10,7 +17,8 @@ fn a_registry_above_its_budget_rejects_only_growth_and_deletions_free_all_bytes(
     rig.call("POST /subjects/a/versions", avro(&["x"])).unwrap();
     rig.call("POST /subjects/b/versions", holder("a", 1)).unwrap();
     rig.call("PUT /config/a", full.clone()).unwrap();
-    rig.policy.budget = MemoryBudget::new("schemas", Some(1_000));
+    assert_eq!(Vec::from_iter(rig.store.holders().into_iter().map(|it| it.0)), ["a", "b"]);
+    rig.policy.budget = budget(Some(1_000));
 
     for (line, body) in [
         ("POST /subjects/a/versions", avro(&["x", "y?"])),
@@ -19,7 +27,7 @@ fn a_registry_above_its_budget_rejects_only_growth_and_deletions_free_all_bytes(
         ("PUT /mode/c", writable.clone()),
     ] {
         let (code, message) = rig.call(line, body).unwrap_err();
-        assert!(code == 42205 && message.contains("would need more than"), "{line}: {message}");
+        assert!(code == 42205 && message.contains("a.setting allows"), "{line}: {message}");
     }
     rig.call("POST /subjects/a/versions", avro(&["x"])).unwrap();
     rig.call("PUT /config/a", none).unwrap();
@@ -39,7 +47,7 @@ fn a_registry_above_its_budget_rejects_only_growth_and_deletions_free_all_bytes(
 #[test]
 fn contexts_cannot_use_up_the_budget() {
     let mut rig = Rig::new();
-    rig.policy.budget = MemoryBudget::new("schemas", Some(64_000));
+    rig.policy.budget = budget(Some(64_000));
     let mut register = |context: &str, subject: &str| {
         rig.call(&format!("POST /subjects/:.{context}:{subject}/versions"), avro(&["x"]))
     };
