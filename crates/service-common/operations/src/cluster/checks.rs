@@ -186,8 +186,8 @@ checks! {
         FEW_REPLICAS: Advice {
             kind: "few_replicas",
             message: "topics with fewer replicas than the cluster can hold",
-            details: "",
-            remedy: "`headwater partition reassign TOPIC --replication-factor N` shows a plan",
+            details: "A topic with the default factor grows by itself, unless release 0.1.4 or an earlier one has created it.",
+            remedy: "`headwater partition reassign TOPIC --replication-factor N --throttle 50M --execute` adds the replicas",
         }
         REASSIGNING: Advice {
             kind: "reassigning",
