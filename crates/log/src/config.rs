@@ -1,6 +1,6 @@
 //! The topic settings that a log needs, as plain values.
 
-use crate::batch::DECOMPRESSED_BYTES_MAX;
+use crate::batch_memory::BatchMemory;
 
 /// Which timestamp the records of a topic carry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,8 +66,8 @@ pub struct LogConfig {
     pub flush_ms: u64,
     /// `max.message.bytes`: the maximum size of a record batch.
     pub max_message_bytes: u32,
-    /// The maximum decompressed size of a batch that the leader appends. A value above the default of 256 MiB has no effect.
-    pub decompressed_bytes_max: usize,
+    /// The source of memory for decompression. The default has no limit.
+    pub batch_memory: BatchMemory,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`.
@@ -127,7 +127,7 @@ impl Default for LogConfig {
             flush_messages: u64::MAX,
             flush_ms: u64::MAX,
             max_message_bytes: 1_048_588,
-            decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
+            batch_memory: BatchMemory::default(),
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,

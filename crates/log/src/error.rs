@@ -2,6 +2,7 @@
 
 use crate::disk::DiskError;
 use crate::log::Damage;
+use headwater_settings::Shortage;
 use headwater_types::{
     EndOffset, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId,
 };
@@ -54,6 +55,17 @@ pub enum AppendError {
         /// The topic's `max.message.bytes`.
         limit_bytes: usize,
     },
+    /// A batch is too large once decompressed. The producer can split it.
+    #[error("the batch decompresses to more than {limit_bytes} bytes{}", because_of(*memory_limit_bytes))]
+    RecordsTooLarge {
+        /// The largest size that this batch could have.
+        limit_bytes: usize,
+        /// The process's memory limit, if it has lowered that size.
+        memory_limit_bytes: Option<usize>,
+    },
+    /// The memory to decompress a batch is short. The append can be retried.
+    #[error(transparent)]
+    Memory(#[from] Shortage),
     /// The batches together exceed the segment size.
     #[error("the set of {bytes} bytes exceeds the segment size of {limit_bytes}")]
     SetTooLarge {
@@ -146,11 +158,22 @@ pub enum AppendError {
     Damaged(Arc<Damage>),
 }
 
+fn because_of(memory_limit_bytes: Option<usize>) -> String {
+    match memory_limit_bytes {
+        Some(bytes) => format!(
+            ", which is all that the broker's memory limit of {} MiB allows; lower batch.size, or raise that limit",
+            bytes >> 20
+        ),
+        None => String::new(),
+    }
+}
+
 impl AppendError {
     /// The Kafka error code for this error.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::BatchTooLarge { .. } => ErrorCode::MessageTooLarge,
+            Self::BatchTooLarge { .. } | Self::RecordsTooLarge { .. } => ErrorCode::MessageTooLarge,
+            Self::Memory(_) => ErrorCode::RequestTimedOut,
             Self::SetTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::InvalidTimestamp { .. } => ErrorCode::InvalidTimestamp,
             Self::InvalidRecord { .. } => ErrorCode::InvalidRecord,
@@ -236,6 +259,9 @@ pub enum ReadError {
     /// A file operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
+    /// A search by timestamp lacks the memory to decompress a batch. It can be retried.
+    #[error(transparent)]
+    Memory(#[from] Shortage),
 }
 
 /// The log was not changed as asked.

@@ -86,6 +86,7 @@
 #![warn(missing_docs)]
 
 mod batch;
+mod batch_memory;
 pub mod check;
 mod checkpoint;
 mod config;
@@ -129,6 +130,7 @@ pub use reserve::{Reserve, SpaceUse};
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::batch_memory::{BatchMemory, BatchUse, DecompressError, HeldRecords, ScanLoan};
     pub use crate::disk::names::without_alias;
     pub use crate::log::set_aside::{Candidate, candidates};
     pub use crate::log_dir::properties::with_cluster_id;

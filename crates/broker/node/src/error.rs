@@ -69,6 +69,7 @@ impl ToCode for ReadError {
         match self {
             ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             ReadError::Damaged(_) | ReadError::Disk(_) => ErrorCode::KafkaStorageError,
+            ReadError::Memory(_) => ErrorCode::RequestTimedOut,
         }
     }
 }

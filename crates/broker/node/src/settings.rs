@@ -1,5 +1,6 @@
 //! Converts the table of configs into the settings of the node's components.
 
+use headwater_log::internal::BatchMemory;
 use headwater_log::{
     CompressionChoice, LogConfig, RecordValidation as LogValidation,
     TimestampType as LogTimestampType,
@@ -159,7 +160,7 @@ pub(crate) fn retentions(config: &TopicConfig) -> (Retention, Retention) {
 pub(crate) fn log_config(
     config: &TopicConfig,
     producer_id_expiration_ms: i64,
-    decompressed_bytes_max: usize,
+    batch_memory: BatchMemory,
 ) -> LogConfig {
     LogConfig {
         segment_bytes: unsigned(config.segment_bytes),
@@ -175,7 +176,7 @@ pub(crate) fn log_config(
         flush_messages: u64::try_from(config.flush_messages).unwrap_or(u64::MAX),
         flush_ms: u64::try_from(config.flush_ms).unwrap_or(u64::MAX),
         max_message_bytes: unsigned(config.max_message_bytes),
-        decompressed_bytes_max,
+        batch_memory,
         timestamp_type: match config.message_timestamp_type {
             TimestampType::CreateTime => LogTimestampType::CreateTime,
             TimestampType::LogAppendTime => LogTimestampType::LogAppendTime,

@@ -169,7 +169,7 @@ impl Convert for ReadError {
         match self {
             Self::Disk(error) => error.convert(),
             Self::Damaged(damage) => EmbeddedError::Damaged(damage),
-            Self::OutOfRange { .. } => EmbeddedError::Io(io::Error::other(self)),
+            Self::OutOfRange { .. } | Self::Memory(_) => EmbeddedError::Io(io::Error::other(self)),
         }
     }
 }

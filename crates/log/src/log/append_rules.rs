@@ -4,9 +4,10 @@ use super::Log;
 use super::head::{HEAD_BYTES, NO_TIMESTAMP, ParsedHeader};
 use super::types::{AppendOptions, LogIdentity, Origin};
 use crate::batch::{
-    BatchError, Codec, CompressionError, DECOMPRESSED_BYTES_MAX, RecordFacts, RecordsSummary,
-    ValidBatch, wanted_compression,
+    BatchError, Codec, Compression, CompressionError, RecordFacts, RecordsSummary, ValidBatch,
+    wanted_compression,
 };
+use crate::batch_memory::{BatchUse, DecompressError, is_too_large};
 use crate::config::{LogConfig, RecordValidation, TimestampType};
 use crate::error::{AppendError, RecordProblem};
 use bytes::Bytes;
@@ -16,8 +17,6 @@ use std::error::Error;
 const LOG_APPEND_TIME: i16 = 0x08;
 /// The most record errors reported for a rejected batch, which may have millions of records.
 const PROBLEMS_MAX: usize = 1000;
-/// The memory that the cleaner needs for each record of a batch.
-const RECORD_MEMORY_BYTES: usize = 64;
 /// The position of the CRC field. The CRC covers the bytes from `CRC_COVERS_FROM` on.
 const CRC_AT: usize = 17;
 const CRC_COVERS_FROM: usize = 21;
@@ -99,9 +98,8 @@ impl Log {
         if options.origin == Origin::Client && batches.len() != 1 {
             return Err(invalid("Compressed outer record has more than one batch"));
         }
-        let decompressed_bytes_max = self.config.decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX);
         let (config, partition) = (&*self.config, &*self.identity);
-        let rules = LogValidator { config, now_ms, partition, decompressed_bytes_max };
+        let rules = LogValidator { config, now_ms, partition };
         batches.into_iter().map(|batch| rules.check(batch, options.origin)).collect()
     }
 }
@@ -111,7 +109,6 @@ struct LogValidator<'a> {
     config: &'a LogConfig,
     now_ms: i64,
     partition: &'a LogIdentity,
-    decompressed_bytes_max: usize,
 }
 
 impl LogValidator<'_> {
@@ -120,9 +117,6 @@ impl LogValidator<'_> {
         let mut head = ValidatedBatch::new(batch.clone())?.head;
         if origin == Origin::Client {
             self.check_client_header(&head)?;
-        }
-        if self.decompressed_bytes_max < DECOMPRESSED_BYTES_MAX && batch.codec() != Codec::None {
-            self.check_count(&head)?;
         }
         if batch.has_linked_blocks() {
             let problem = String::from("the blocks of its LZ4 frame depend on each other");
@@ -143,28 +137,17 @@ impl LogValidator<'_> {
             .filter(|wanted| wanted.codec != batch.codec() && !head.is_control());
         let mut max_timestamp = head.max_timestamp;
         if let Some(compression) = compression {
-            // Always scan the records before recompressing, or the new header could claim records that do not exist.
-            let kept_bytes = self.kept_bytes_max(compression.codec);
-            let records = batch.records(kept_bytes).map_err(|error| match error {
-                BatchError::Compression { source: CompressionError::TooLarge { .. }, .. }
-                    if kept_bytes < self.decompressed_bytes_max =>
-                {
-                    self.too_large_uncompressed(&batch)
-                }
-                other => corrupt(other),
-            })?;
-            let mut check = RecordCheck::new(self, &head);
-            let summary = records.scan(|record| check.visit(record));
-            max_timestamp = check.finish(summary)?;
-            batch = records.compressed(compression).map_err(corrupt)?;
+            (batch, max_timestamp) = self.recompress(&batch, &head, compression)?;
             self.check_size(&batch)?;
         } else if self.must_scan(&head) {
             let mut check = RecordCheck::new(self, &head);
             max_timestamp = match check.check_by_bounds(&batch) {
                 Some(latest) => latest,
                 None => {
-                    let summary =
-                        batch.scan(self.decompressed_bytes_max, |record| check.visit(record));
+                    let is_held = self.config.cleanup_compact;
+                    let usage = if is_held { BatchUse::Held } else { BatchUse::Streamed };
+                    let loan = self.config.batch_memory.admit(&batch, usage)?;
+                    let summary = batch.scan(loan.limit_bytes(), |record| check.visit(record));
                     check.finish(summary)?
                 }
             };
@@ -180,25 +163,58 @@ impl LogValidator<'_> {
         Ok(checked)
     }
 
-    /// The most decompressed bytes to buffer when converting a batch to `codec`. If the result is uncompressed, it is
-    /// as large as its records, so `max.message.bytes` applies.
-    fn kept_bytes_max(&self, codec: Codec) -> usize {
-        let records_bytes = (self.config.max_message_bytes as usize).saturating_sub(HEAD_BYTES);
-        match codec {
-            Codec::None => records_bytes.min(self.decompressed_bytes_max),
-            _ => self.decompressed_bytes_max,
-        }
+    /// Converts a batch to the topic's codec. Also returns its largest timestamp.
+    fn recompress(
+        &self,
+        batch: &ValidBatch,
+        head: &ParsedHeader,
+        compression: Compression,
+    ) -> Result<(ValidBatch, i64), AppendError> {
+        let memory = &self.config.batch_memory;
+        let allowed_bytes = memory.admit(batch, BatchUse::Held)?.limit_bytes();
+        // An uncompressed result is as large as its records, so `max.message.bytes` applies.
+        let plain_bytes = (self.config.max_message_bytes as usize).saturating_sub(HEAD_BYTES);
+        let kept_bytes = match compression.codec {
+            Codec::None => plain_bytes.min(allowed_bytes),
+            _ => allowed_bytes,
+        };
+        let held = memory.hold(batch, kept_bytes).map_err(|error| match error {
+            DecompressError::Batch(error) if is_too_large(&error) && kept_bytes < allowed_bytes => {
+                self.too_large_uncompressed(batch)
+            }
+            DecompressError::Batch(error) => self.rejection(error),
+            DecompressError::Memory(shortage) => shortage.into(),
+        })?;
+        // Always scan the records before recompressing, or the new header could claim records that do not exist.
+        let mut check = RecordCheck::new(self, head);
+        let summary = held.records.scan(|record| check.visit(record));
+        let max_timestamp = check.finish(summary)?;
+        Ok((held.records.compressed(compression).map_err(corrupt)?, max_timestamp))
     }
 
     /// Builds the error for a batch that is too large once decompressed. Scans the records, without buffering them, to
     /// report that size.
     fn too_large_uncompressed(&self, batch: &ValidBatch) -> AppendError {
-        match batch.scan(self.decompressed_bytes_max, |_| ()) {
+        let loan = match self.config.batch_memory.admit(batch, BatchUse::Streamed) {
+            Ok(loan) => loan,
+            Err(shortage) => return shortage.into(),
+        };
+        match batch.scan(loan.limit_bytes(), |_| ()) {
             Ok(summary) => AppendError::BatchTooLarge {
                 bytes: HEAD_BYTES + summary.records_bytes,
                 limit_bytes: self.config.max_message_bytes as usize,
             },
-            Err(error) => corrupt(error),
+            Err(error) => self.rejection(error),
+        }
+    }
+
+    /// Maps an error of decompression to an append error. A large batch is not invalid.
+    fn rejection(&self, error: BatchError) -> AppendError {
+        match error {
+            BatchError::Compression {
+                source: CompressionError::TooLarge { limit_bytes }, ..
+            } => self.config.batch_memory.refuse(limit_bytes),
+            other => corrupt(other),
         }
     }
 
@@ -255,17 +271,6 @@ impl LogValidator<'_> {
                 "Invalid sequence number {} in record batch with producerId {} in topic partition \
                  {name}",
                 head.base_sequence, head.producer
-            )));
-        }
-        Ok(())
-    }
-
-    /// Tiny records take more memory in the cleaner than in their decompressed batch.
-    fn check_count(&self, head: &ParsedHeader) -> Result<(), AppendError> {
-        let (count, limit) = (head.count, self.decompressed_bytes_max / RECORD_MEMORY_BYTES);
-        if usize::try_from(count).is_ok_and(|count| count > limit) {
-            return Err(invalid(format!(
-                "The batch has {count} records, and the broker's memory limit allows {limit}"
             )));
         }
         Ok(())
@@ -360,7 +365,7 @@ impl<'a> RecordCheck<'a> {
 
     /// Returns the records' largest timestamp, or an error if any record is invalid.
     fn finish(self, summary: Result<RecordsSummary, BatchError>) -> Result<i64, AppendError> {
-        let summary = summary.map_err(corrupt)?;
+        let summary = summary.map_err(|error| self.validator.rejection(error))?;
         self.errors.into_result().map(|()| summary.max_timestamp)
     }
 }
@@ -420,10 +425,7 @@ fn corrupt(error: BatchError) -> AppendError {
     match error {
         BatchError::Record { .. }
         | BatchError::RecordsCount { .. }
-        | BatchError::RecordOffset { .. }
-        | BatchError::Compression { source: CompressionError::TooLarge { .. }, .. } => {
-            invalid(error_message(&error))
-        }
+        | BatchError::RecordOffset { .. } => invalid(error_message(&error)),
         BatchError::Compression { source: CompressionError::NotBuilt(_), .. } => {
             AppendError::UnsupportedCompression { problem: error_message(&error) }
         }

@@ -4,10 +4,11 @@ use super::Log;
 use super::names::FileKind;
 use super::offset_index::last_chunk_before;
 use super::read::Walk;
-use super::records::record_times;
+use super::records::{RecordTime, find_record};
 use super::scan::{ScannedBatch, Scanner};
 use super::time_index::{self, Entry};
 use super::types::TimestampedOffset;
+use crate::batch_memory::DecompressError;
 use crate::error::ReadError;
 use bytes::Bytes;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -191,15 +192,17 @@ impl Log {
         if head.has_log_append_time() {
             return Ok(Some(answer(head.base, head.max_timestamp)));
         }
-        // If the records cannot be decoded, use the batch's first offset, because consumers read whole batches anyway.
-        let Ok(records) = record_times(Bytes::from(scanner.read(batch)?)) else {
-            let timestamp = head.largest_timestamp();
-            return Ok(wanted(timestamp).then(|| answer(head.base, timestamp)));
-        };
-        let record = records
-            .iter()
-            .find(|record| record.offset >= self.log_start && wanted(record.timestamp));
-        Ok(record.map(|record| answer(record.offset.0, record.timestamp)))
+        let is_wanted =
+            |record: RecordTime| record.offset >= self.log_start && wanted(record.timestamp);
+        match find_record(Bytes::from(scanner.read(batch)?), &self.config.batch_memory, is_wanted) {
+            Ok(record) => Ok(record.map(|record| answer(record.offset.0, record.timestamp))),
+            Err(DecompressError::Memory(shortage)) => Err(shortage.into()),
+            // If the records cannot be decoded, use the batch's first offset, because consumers read whole batches anyway.
+            Err(DecompressError::Batch(_)) => {
+                let timestamp = head.largest_timestamp();
+                Ok(wanted(timestamp).then(|| answer(head.base, timestamp)))
+            }
+        }
     }
 
     /// The last entry of a closed segment's time index for which `before` is true. `None` if there is none, or the

@@ -510,6 +510,10 @@ impl From<ReadError> for OpenError {
             ReadError::Damaged(damage) => {
                 Self::Damaged { file: damage.file.clone(), problem: damage.to_string() }
             }
+            // Opening a log does not search by timestamp, so this error should not occur.
+            ReadError::Memory(_) => {
+                Self::Disk(DiskError::new("open", Path::new(""), std::io::ErrorKind::OutOfMemory))
+            }
             // This error should not occur, because opening a log does not read from a caller-supplied offset.
             ReadError::OutOfRange { offset, .. } => Self::Damaged {
                 file: Default::default(),

@@ -1,6 +1,7 @@
 //! Decodes a batch's records when its header is not enough.
 
-use crate::batch::{BatchError, BatchLimits, DECOMPRESSED_BYTES_MAX, ReceivedBatches};
+use crate::batch::{DECOMPRESSED_BYTES_MAX, ReceivedBatch};
+use crate::batch_memory::{BatchMemory, DecompressError};
 use bytes::Bytes;
 use headwater_types::Offset;
 
@@ -11,18 +12,23 @@ pub(crate) struct RecordTime {
     pub timestamp: i64,
 }
 
-/// The offset and timestamp of each record in a batch, in order.
+/// The first record of a batch that `is_wanted` accepts.
 ///
 /// # Errors
-/// The batch is damaged, of an old format, or its codec was not built in.
-pub(crate) fn record_times(batch: Bytes) -> Result<Vec<RecordTime>, BatchError> {
-    let mut times = Vec::new();
-    for received in ReceivedBatches::parse(batch, BatchLimits::NONE)? {
-        let batch = received.validate()?;
-        for record in batch.records(DECOMPRESSED_BYTES_MAX)?.views() {
-            let record = record?;
-            times.push(RecordTime { offset: record.offset, timestamp: record.timestamp });
-        }
-    }
-    Ok(times)
+/// The batch is damaged or of an old format, its codec was not built in, or the memory is short.
+pub(crate) fn find_record(
+    batch: Bytes,
+    memory: &BatchMemory,
+    is_wanted: impl Fn(RecordTime) -> bool,
+) -> Result<Option<RecordTime>, DecompressError> {
+    let (batch, mut found) = (ReceivedBatch::from_bytes(batch)?.validate()?, None);
+    memory.stream(&batch, DECOMPRESSED_BYTES_MAX, |limit_bytes| {
+        batch.for_each_time(limit_bytes, |offset, timestamp| {
+            let record = RecordTime { offset, timestamp };
+            if found.is_none() && is_wanted(record) {
+                found = Some(record);
+            }
+        })
+    })?;
+    Ok(found)
 }

@@ -47,15 +47,14 @@ pub(crate) fn check(bytes: &Bytes, from: Offset, end: EndOffset) -> Result<Vec<B
 
 fn inspect(received: ReceivedBatch, position: usize) -> Result<Batch, BatchError> {
     let span = position..position + received.size_bytes();
-    let largest = |times: Vec<(Offset, i64)>| times.into_iter().map(|(_, time)| time).max();
     if received.magic() < MAGIC {
         let last = received.bytes().first_chunk::<8>().copied().unwrap_or_default();
         let base = Offset(i64::from_be_bytes(last));
-        let max_timestamp = match record_times(received) {
+        let max_timestamp = match largest_time(received) {
             // Accept a legacy message that cannot be decompressed, because its outer checksum is valid. Its timestamp
             // is then unknown.
             Err(BatchError::Compression { .. }) => NO_TIMESTAMP,
-            times => largest(times?).unwrap_or(NO_TIMESTAMP),
+            largest => largest?.unwrap_or(NO_TIMESTAMP),
         };
         let (end, epoch) = (EndOffset::after(base), LeaderEpoch::NONE);
         return Ok(Batch { span, base, end, max_timestamp, epoch, has_records: true });
@@ -67,8 +66,8 @@ fn inspect(received: ReceivedBatch, position: usize) -> Result<Batch, BatchError
         _ if !has_records => NO_TIMESTAMP,
         // Some producers do not set the largest timestamp in the header, so take it from the records.
         NO_TIMESTAMP => {
-            let times = ReceivedBatch::from_bytes(valid.into_bytes()).and_then(record_times);
-            times.ok().and_then(largest).unwrap_or(header.base_timestamp)
+            let largest = ReceivedBatch::from_bytes(valid.into_bytes()).and_then(largest_time);
+            largest.ok().flatten().unwrap_or(header.base_timestamp)
         }
         given => given,
     };
@@ -76,12 +75,21 @@ fn inspect(received: ReceivedBatch, position: usize) -> Result<Batch, BatchError
     Ok(Batch { span, base, end, max_timestamp, epoch, has_records })
 }
 
-/// The offset and the timestamp of each record.
-pub(crate) fn record_times(received: ReceivedBatch) -> Result<Vec<(Offset, i64)>, BatchError> {
+fn largest_time(received: ReceivedBatch) -> Result<Option<i64>, BatchError> {
+    let mut largest = None;
+    for_each_time(received, |_, timestamp| largest = largest.max(Some(timestamp)))?;
+    Ok(largest)
+}
+
+/// Visits the offset and the timestamp of each record. Only the old message formats are decompressed as a whole.
+pub(crate) fn for_each_time(
+    received: ReceivedBatch,
+    mut visit: impl FnMut(Offset, i64),
+) -> Result<(), BatchError> {
     if received.magic() < MAGIC {
         let records = received.legacy_records(DECOMPRESSED_BYTES_MAX)?;
-        return Ok(records.iter().map(|record| (record.offset, record.timestamp)).collect());
+        records.iter().for_each(|record| visit(record.offset, record.timestamp));
+        return Ok(());
     }
-    let records = received.validate()?.records(DECOMPRESSED_BYTES_MAX)?;
-    records.views().map(|view| view.map(|record| (record.offset, record.timestamp))).collect()
+    received.validate()?.for_each_time(DECOMPRESSED_BYTES_MAX, visit)
 }

@@ -127,14 +127,20 @@ impl Chunk {
     ) -> Result<(Offset, i64, LeaderEpoch), Offset> {
         let may_have = |one: &&Batch| one.has_records && one.max_timestamp >= timestamp_ms;
         for batch in self.between(from, upper).filter(may_have) {
-            // If a batch's records cannot be read, use its first offset and largest timestamp, as the local log does.
-            let times = ReceivedBatch::from_bytes(self.bytes.slice(batch.span.clone()))
-                .and_then(batches::record_times)
-                .unwrap_or_else(|_| vec![(batch.base.max(from), batch.max_timestamp)]);
-            for (offset, timestamp) in times {
-                if offset >= from && upper.covers(offset) && timestamp >= timestamp_ms {
-                    return Ok((offset, timestamp, batch.epoch));
-                }
+            let is_wanted = |(offset, timestamp): &(Offset, i64)| {
+                *offset >= from && upper.covers(*offset) && *timestamp >= timestamp_ms
+            };
+            let mut found = None;
+            let visit =
+                |offset, timestamp| found = found.or(Some((offset, timestamp)).filter(is_wanted));
+            let read = ReceivedBatch::from_bytes(self.bytes.slice(batch.span.clone()))
+                .and_then(|received| batches::for_each_time(received, visit));
+            if read.is_err() {
+                // If a batch's records cannot be read, use its first offset and largest timestamp, as the local log does.
+                found = Some((batch.base.max(from), batch.max_timestamp)).filter(is_wanted);
+            }
+            if let Some((offset, timestamp)) = found {
+                return Ok((offset, timestamp, batch.epoch));
             }
         }
         Err(self.next(from, upper))

@@ -145,7 +145,7 @@ fn topic(source: &Source<'_>, topic: &TopicImage, logs: &Logs, rates: &Rates) ->
         is_internal: name.starts_with('_') || CONNECT_TOPICS.contains(&name.as_str()),
         is_tiered: image.tier_topic(topic.id).is_some(),
         growth_steps: growth::steps(view, topic, min_in_sync),
-        retention: Some(retention(&log_config(&config, 0, 0), settings)),
+        retention: Some(retention(&log_config(&config, 0, Default::default()), settings)),
         partitions: partitions.collect(),
         name,
     }

@@ -185,6 +185,7 @@ impl Node {
                         .replica_fetch_wait_max_ms
                         .unsigned_abs(),
                     unread_cache: Arc::clone(&self.storage.unread_cache),
+                    batch_memory: self.storage.batch_memory.clone(),
                     tier_slot: Arc::clone(&self.storage.tier),
                 },
             };

@@ -68,7 +68,7 @@ impl CompactionState {
         };
     }
 
-    /// Backs off, because the disk had no room for the compacted segments and may stay full for long.
+    /// Backs off, because the disk or the memory had no room, and may stay full for long.
     fn back_off(&mut self, now: Now) {
         self.backoff_ms =
             (self.backoff_ms * 2).clamp(*DISK_FULL_BACKOFF_MS.start(), *DISK_FULL_BACKOFF_MS.end());
@@ -299,6 +299,8 @@ impl Partition {
         }
         match error {
             CleanError::Disk(error) => self.handle_cleaning_disk_error(&mut state, error, now),
+            // The pool reports the shortage.
+            CleanError::Memory(_) => state.compaction.back_off(now),
             CleanError::Unreadable { .. } | CleanError::OtherMap => {
                 self.mark_uncleanable(&mut state, error.to_string());
             }

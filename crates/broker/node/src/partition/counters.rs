@@ -43,7 +43,10 @@ impl PartitionCounters {
             }
             Err(error) => {
                 self.failed_produce += 1;
-                if let PartitionError::Append(AppendError::BatchTooLarge { .. }) = error {
+                if let PartitionError::Append(
+                    AppendError::BatchTooLarge { .. } | AppendError::RecordsTooLarge { .. },
+                ) = error
+                {
                     self.bytes_rejected += bytes as u64;
                 }
             }

@@ -51,11 +51,11 @@ use durability::UnsyncedListing;
 pub(crate) use following::{
     Busy, FetchedData, FollowError, NextFetch, PendingTruncation, truncate_all,
 };
+use headwater_log::internal::BatchMemory;
 use headwater_log::{AppendError, Appended, ChangeError, DiskError, OpenError, ReadError};
 use headwater_metadata::config::{BrokerConfig, TopicConfig};
 use headwater_metadata::image::PartitionImage;
 use headwater_replication::Leader;
-use headwater_settings::Budget;
 use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, Offset, ProducerId, Ticket, TopicPartition,
 };
@@ -195,6 +195,7 @@ pub(crate) struct BrokerHandles {
     pub unread_cache: Arc<UnreadCache>,
     /// The handle to tiered storage.
     pub tier_slot: Arc<TierSlot>,
+    pub batch_memory: BatchMemory,
 }
 
 /// Copies of the state that requests read without the lock. Each is written under the lock, by the named function.
@@ -231,8 +232,6 @@ pub struct Partition {
     hints: Hints,
     /// The broker's `producer.id.expiration.ms`, which may change at run time.
     pub(crate) producer_id_expiration_ms: AtomicI64,
-    /// The memory limit's bound on the decompressed size of a new batch.
-    pub(crate) decompressed_bytes_max: usize,
     idleness: Idleness,
     /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
     /// those operations rename directories that a recreated topic would also use.
@@ -287,10 +286,6 @@ impl Partition {
             broker,
             hints,
             producer_id_expiration_ms: AtomicI64::new(settings.producer_id_expiration_ms),
-            decompressed_bytes_max: settings
-                .memory
-                .cap(Budget::HugeFrames, usize::MAX)
-                .max(settings.socket_request_max_bytes),
             idleness: Idleness::busy(),
             move_end: Mutex::default(),
             deferred: Mutex::default(),

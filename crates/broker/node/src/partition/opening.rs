@@ -11,6 +11,7 @@ use crate::events::{NodeEvent, Replica};
 use crate::outbox::{Outbox, Pool};
 use crate::settings::log_config;
 use crate::shell::Timer;
+use headwater_log::internal::BatchMemory;
 use headwater_log::{DiskError, Log, LogConfig, LogIdentity, OpenError};
 use headwater_metadata::config::TopicConfig;
 use headwater_types::{Now, Ticket};
@@ -177,7 +178,12 @@ impl Partition {
 
     pub(super) fn log_config(&self, config: &TopicConfig) -> Arc<LogConfig> {
         let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
-        Arc::new(log_config(config, expiration_ms, self.decompressed_bytes_max))
+        Arc::new(log_config(config, expiration_ms, self.batch_memory().clone()))
+    }
+
+    /// The source of memory for decompressing this partition's batches.
+    pub(crate) fn batch_memory(&self) -> &BatchMemory {
+        &self.broker.batch_memory
     }
 
     pub(crate) fn identity(&self) -> LogIdentity {

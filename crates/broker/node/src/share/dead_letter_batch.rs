@@ -4,16 +4,19 @@ use super::batches::walk;
 use super::entry::Entry;
 use crate::outbox::Outbox;
 use crate::partition::{Isolation, PartitionError, ReadRequest};
+use headwater_log::internal::{DecompressError, HeldRecords};
 use headwater_log::{ReadError, ReadSlice};
 use headwater_protocol::records::{
     BatchBuilder, BatchOptions, NewRecord, ReceivedBatch, Record, RecordHeader, RecordIter,
     ValidBatch,
 };
+use headwater_settings::Charge;
 use headwater_share::{Cause, Undeliverable};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset, Ticket, WorkerId};
 use std::iter::Peekable;
 
-/// The largest decompressed batch size, in bytes, from which record contents are copied into dead letters.
+/// The largest decompressed batch size, in bytes, from which record contents are copied into dead letters. A
+/// memory limit lowers it.
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 /// A dummy ticket that belongs to no request. It is needed because a tiered storage download cannot start without a
 /// ticket to wake on completion.
@@ -62,7 +65,8 @@ pub(super) fn build(
     out: &mut Outbox,
 ) -> Result<DeadLetterBatch, Delay> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
-    let mut source = Source { entry, now: request.now, records: None, end: EndOffset(0) };
+    let mut source =
+        Source { entry, now: request.now, records: None, loan: None, end: EndOffset(0) };
     let mut ranges: Vec<OffsetRange> = Vec::new();
     let partition = entry.key.partition.partition.0.to_string();
     let all = request
@@ -122,6 +126,8 @@ struct Source<'a> {
     now: Now,
     /// The remaining records of the most recently read batch; `None` if that batch is unreadable.
     records: Option<Peekable<RecordIter>>,
+    /// The memory of those records.
+    loan: Option<Charge>,
     /// The end offset of the most recently read batch.
     end: EndOffset,
 }
@@ -130,6 +136,7 @@ impl Source<'_> {
     /// Reads the record at `offset`. Returns `None` if it was deleted or is unreadable.
     fn record(&mut self, offset: Offset, out: &mut Outbox) -> Result<Option<Record>, Delay> {
         if !self.end.covers(offset) {
+            (self.records, self.loan) = (None, None);
             self.records = self.read_batch(offset, out)?;
         }
         let Some(records) = &mut self.records else { return Ok(None) };
@@ -166,8 +173,15 @@ impl Source<'_> {
         };
         let batch = ReceivedBatch::from_bytes(bytes).and_then(ReceivedBatch::validate);
         let batch = batch.ok().filter(|batch| !batch.header().attributes.is_control());
-        let records = batch.and_then(|batch| batch.records(DECOMPRESSED_BYTES_MAX).ok());
-        Ok(records.map(|records| records.into_iter().peekable()))
+        let (Some(batch), memory) = (batch, log.batch_memory()) else { return Ok(None) };
+        match memory.hold(&batch, memory.held_bytes_max(&batch).min(DECOMPRESSED_BYTES_MAX)) {
+            Ok(HeldRecords { records, loan }) => {
+                self.loan = loan;
+                Ok(Some(records.into_iter().peekable()))
+            }
+            Err(DecompressError::Memory(shortage)) => Err(Delay::Problem(shortage.to_string())),
+            Err(DecompressError::Batch(_)) => Ok(None),
+        }
     }
 
     /// Reads the batch that contains `offset`. Returns `None` if that batch was deleted or is corrupt.

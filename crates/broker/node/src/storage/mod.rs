@@ -24,6 +24,7 @@ use crate::node::View;
 use crate::outbox::Outbox;
 use crate::partition::UnreadCache;
 use cleaning::CleanerManager;
+use headwater_log::internal::BatchMemory;
 use headwater_metadata::config::BrokerConfig;
 use headwater_settings::Budget;
 use headwater_types::Now;
@@ -52,6 +53,7 @@ pub(crate) struct StorageSubsystem {
     pub scrubber: Arc<Scrubber>,
     pub unread_cache: Arc<UnreadCache>,
     pub cleaners: Arc<CleanerManager>,
+    pub batch_memory: BatchMemory,
     /// The wall clock time of the last tick or retention pass.
     pub wall_ms: AtomicI64,
 }
@@ -80,7 +82,8 @@ impl StorageSubsystem {
             tier: Arc::new(TierSlot::new(settings.remote_task_interval_ms)),
             scrubber: Arc::default(),
             unread_cache: Arc::default(),
-            cleaners: Arc::new(CleanerManager::new(seed, Arc::clone(events))),
+            cleaners: Arc::new(CleanerManager::new(seed, Arc::clone(events), pool)),
+            batch_memory: BatchMemory::new(pool),
             wall_ms: AtomicI64::new(0),
         }
     }

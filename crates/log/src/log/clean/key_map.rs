@@ -11,6 +11,7 @@
 //! The map also keeps one bit per inserted record that says whether a newer record supersedes it. So compaction can
 //! filter those records without looking up their keys.
 
+use headwater_settings::{Account, Charge};
 use siphasher::sip128::SipHasher13;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -43,6 +44,9 @@ pub struct KeyMap {
     /// The hash table, sized for the current compaction.
     slots: Vec<Slot>,
     slots_max: usize,
+    /// The number of slots that the memory allowed for the current compaction; `<= slots_max`.
+    slots_allowed: usize,
+    loan: Option<Loan>,
     hasher: SipHasher13,
     load_factor: f64,
     /// The number of leading slots that a hash can map to directly; `<= slots.len()`. The remaining slots hold only
@@ -58,6 +62,13 @@ pub struct KeyMap {
     owner: Weak<()>,
 }
 
+/// The map's memory in the broker's pool.
+struct Loan {
+    charge: Charge,
+    /// The map takes this much even if the pool is full, so that compaction goes on.
+    bytes_min: usize,
+}
+
 impl std::fmt::Debug for KeyMap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { keys, keys_max, .. } = self;
@@ -70,9 +81,12 @@ impl KeyMap {
     /// random, so that producers cannot force hash collisions.
     pub fn new(bytes: usize, load_factor: f64, seed: [u64; 2]) -> Self {
         let [first, second] = seed;
+        let slots_max = (bytes.min(BYTES_MAX) / SLOT_BYTES).max(SLOTS_MIN);
         Self {
             slots: Vec::new(),
-            slots_max: (bytes.min(BYTES_MAX) / SLOT_BYTES).max(SLOTS_MIN),
+            slots_max,
+            slots_allowed: slots_max,
+            loan: None,
             hasher: SipHasher13::new_with_keys(first, second),
             load_factor: load_factor.clamp(0.01, 0.95),
             home_slots: 0,
@@ -84,9 +98,15 @@ impl KeyMap {
         }
     }
 
+    /// Makes each compaction borrow the map's memory. It takes up to half of the account's room, and `bytes_min` in any
+    /// case. Dropping the map returns the memory.
+    pub fn borrow_from(&mut self, account: &Account, bytes_min: usize) {
+        self.loan = Some(Loan { charge: account.charge(0), bytes_min });
+    }
+
     /// The maximum number of slots.
     pub fn slots(&self) -> usize {
-        self.slots_max
+        self.slots_allowed
     }
 
     /// The number of keys in the map.
@@ -109,6 +129,17 @@ impl KeyMap {
         let wanted = (keys_max as f64 / self.load_factor + 1.0) as usize;
         let mut slots = wanted.saturating_add(OVERFLOW_MAX).min(self.slots_max);
         self.slots.clear();
+        self.slots_allowed = self.slots_max;
+        if let Some(Loan { charge, bytes_min }) = &mut self.loan {
+            (self.slots, self.superseded) = (Vec::new(), Vec::new());
+            charge.resize(0);
+            if slots * SLOT_BYTES > *bytes_min {
+                let bytes = (charge.account().room() / 2).max(*bytes_min);
+                self.slots_allowed = (bytes / SLOT_BYTES).clamp(SLOTS_MIN, self.slots_max);
+                slots = slots.min(self.slots_allowed);
+            }
+            charge.resize(slots * SLOT_BYTES + (keys_max.min(SUPERSEDED_MAX) / 8) as usize);
+        }
         // If memory is short, use a smaller map. That takes more compactions, but keeps the broker alive.
         while slots > SLOTS_MIN && self.slots.try_reserve_exact(slots).is_err() {
             slots /= 2;
@@ -121,7 +152,7 @@ impl KeyMap {
 
     /// Records a key's offset, which must exceed all earlier ones. Returns false, without any change, if there is no
     /// room.
-    pub(super) fn put(&mut self, hash: KeyHash, offset: i64) -> bool {
+    fn put(&mut self, hash: KeyHash, offset: i64) -> bool {
         let distance = u128::from(offset.wrapping_sub(self.from).wrapping_add(1) as u64);
         if distance > OFFSET_MASK {
             return false;
@@ -148,6 +179,13 @@ impl KeyMap {
             *slot = hash | distance;
         }
         true
+    }
+
+    /// Puts keys in order. Returns the offset of the first one for which there is no room.
+    #[inline(never)]
+    pub(super) fn put_all(&mut self, keys: &[(KeyHash, i64)]) -> Option<i64> {
+        self.prefetch(keys.iter().map(|(hash, _)| *hash));
+        keys.iter().find(|(hash, offset)| !self.put(*hash, *offset)).map(|(_, offset)| *offset)
     }
 
     /// The newest offset of a key.
@@ -255,6 +293,27 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_map_borrows_for_millions_of_keys_and_returns_the_memory() {
+        use headwater_settings::{Budget, Memory, Pool, Servers};
+        let pool = Pool::new(Memory::new(256 << 20, Servers::Broker));
+        let (account, other) = (pool.account(Budget::Compaction), pool.account(Budget::Groups));
+        let mut map = KeyMap::new(128 << 20, 0.9, [1, 2]);
+        map.borrow_from(&account, 4 << 20);
+        map.begin(&(0..4_000_000), &Arc::default());
+        assert!(map.keys_max >= 2_000_000, "two passes are enough: {map:?}");
+        assert!(account.used() >= map.slots.len() * SLOT_BYTES && other.has_room(32 << 20));
+
+        map.begin(&(0..10), &Arc::default());
+        assert!(account.used() < 1 << 20 && map.slots.capacity() * SLOT_BYTES < 1 << 20);
+
+        let _everything = other.charge(256 << 20);
+        map.begin(&(0..4_000_000), &Arc::default());
+        assert_eq!(map.slots.len() * SLOT_BYTES, 4 << 20);
+        drop(map);
+        assert_eq!((account.used(), account.refusals()), (0, 0));
     }
 
     #[test]

@@ -32,11 +32,13 @@ pub(super) use rules::LastBatches;
 use super::epoch_cache::EpochCache;
 use super::marker::Marker;
 use super::types::LogIdentity;
-use crate::batch::DECOMPRESSED_BYTES_MAX;
+use crate::batch::ValidBatch;
+use crate::batch_memory::DecompressError;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, IoThrottle, Space};
 use crate::journal::Journal;
 use crate::reserve::SpaceUse;
+use headwater_settings::Shortage;
 use headwater_types::Offset;
 use output::{CleanedGroup, CleanedSegment, SegmentWriter};
 use reader::{CHUNK_BYTES, ReadBatch, Reader};
@@ -51,6 +53,8 @@ use transactions::Transactions;
 
 /// Without a reserve, a compaction leaves 1/`FREE_SPACE_DIVISOR` of the disk free.
 const FREE_SPACE_DIVISOR: u64 = 1000;
+/// The cleaner looks up this many records at a time, so that a batch of tiny records needs no larger lists.
+const RECORDS_AT_ONCE: usize = 4096;
 
 /// A compaction failed. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +75,9 @@ pub enum CleanError {
         /// A description of the problem.
         problem: String,
     },
+    /// The memory to decompress a batch is short. The compaction may be retried later.
+    #[error(transparent)]
+    Memory(Shortage),
     /// Another compaction reused the key map before this one had finished.
     #[error("the map of keys was used for another compaction meanwhile")]
     OtherMap,
@@ -179,7 +186,7 @@ pub struct Cleaning {
     phase: Phase,
     /// The size of one read.
     chunk_bytes: usize,
-    /// The key hashes and offsets of the current batch's records.
+    /// The key hashes and offsets of the records that wait for the map.
     keys: Vec<(KeyHash, i64)>,
     scratch: Scratch,
     stats: CleaningStats,
@@ -369,20 +376,11 @@ impl Cleaning {
                 self.mapped_to = self.mapped_to.max(head.last.saturating_add(1));
                 continue;
             }
-            self.keys.clear();
-            let result = batch.records(DECOMPRESSED_BYTES_MAX).and_then(|records| {
-                records.walk(|record, _| {
-                    let key = record.key.filter(|_| record.offset.0 >= self.dirty.start);
-                    self.keys.extend(key.map(|key| (map.hash(key), record.offset.0)));
-                    true
-                })
-            });
-            result.map_err(|error| reader.error(position, error))?;
+            let full_at =
+                self.map_batch(map, &batch).map_err(|error| failure(&reader, position, error))?;
             self.stats.map_records_read += u64::from(head.count.unsigned_abs());
-            map.prefetch(self.keys.iter().map(|(hash, _)| *hash));
-            let full_at = self.keys.iter().find(|(hash, offset)| !map.put(*hash, *offset));
-            if let Some((_, offset)) = full_at {
-                self.mapped_to = *offset;
+            if let Some(offset) = full_at {
+                self.mapped_to = offset;
                 self.end_mapping(map);
                 return Ok(());
             }
@@ -390,6 +388,31 @@ impl Cleaning {
         }
         self.phase = Phase::Mapping { segment, reader: Some(reader) };
         Ok(())
+    }
+
+    /// Adds the keys of a batch to the map. Returns the offset of the first one that does not fit.
+    fn map_batch(
+        &mut self,
+        map: &mut KeyMap,
+        batch: &ValidBatch,
+    ) -> Result<Option<i64>, DecompressError> {
+        let held = self.config.batch_memory.hold_for_cleaner(batch)?;
+        let (keys, from, mut full_at) = (&mut self.keys, self.dirty.start, None);
+        keys.clear();
+        // The walk goes on when the map is full, because the keys of a malformed batch must supersede nothing.
+        held.records.walk(|record, _| {
+            if let Some(key) = record.key
+                && record.offset.0 >= from
+            {
+                if keys.len() == RECORDS_AT_ONCE {
+                    full_at = full_at.or_else(|| map.put_all(keys));
+                    keys.clear();
+                }
+                keys.push((map.hash(key), record.offset.0));
+            }
+            true
+        })?;
+        Ok(full_at.or_else(|| map.put_all(keys)))
     }
 
     fn end_mapping(&mut self, map: &KeyMap) {
@@ -457,6 +480,7 @@ impl Cleaning {
         self.location.check_free_space()?;
         let rules = RecordFilter {
             map,
+            memory: &self.config.batch_memory,
             mapped_to: self.mapped_to,
             producers: &self.producers,
             now_ms,
@@ -479,7 +503,7 @@ impl Cleaning {
             let marker = if head.is_control() { Marker::parse(batch.bytes()) } else { None };
             let left = rules
                 .decide(&head, &batch, marker.as_ref(), transactions, &mut self.scratch)
-                .map_err(|error| reader.error(position, error))?;
+                .map_err(|error| failure(&reader, position, error))?;
             let has_expired = head.delete_horizon_ms().is_some_and(|at| at <= rules.expired_ms);
             if has_expired && head.count > 0 && !matches!(left, BatchRetention::Retain) {
                 self.last_removed_marker = Some(Offset(head.last));
@@ -526,5 +550,12 @@ impl Cleaning {
 
     fn mark_up_to_date(&mut self) {
         self.removals_seen = self.removals.load(Ordering::SeqCst);
+    }
+}
+
+fn failure(reader: &Reader, position: u64, error: DecompressError) -> CleanError {
+    match error {
+        DecompressError::Batch(error) => reader.error(position, error),
+        DecompressError::Memory(shortage) => CleanError::Memory(shortage),
     }
 }

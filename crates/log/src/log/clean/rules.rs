@@ -8,9 +8,11 @@
 //!   retry any of them at a broker that has restarted or copied the log. Apache Kafka keeps only the last one.
 //! * Records without a key are removed. They were written before the topic became compacted.
 
+use super::RECORDS_AT_ONCE;
 use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
-use crate::batch::{BatchError, DECOMPRESSED_BYTES_MAX, Selection, ValidBatch};
+use crate::batch::{Selection, ValidBatch};
+use crate::batch_memory::{BatchMemory, DecompressError};
 use crate::log::head::ParsedHeader;
 use crate::log::marker::Marker;
 use crate::log::producer_state::BATCHES_MAX;
@@ -65,6 +67,7 @@ impl LastBatches {
 #[derive(Debug)]
 pub(super) struct RecordFilter<'a> {
     pub map: &'a KeyMap,
+    pub memory: &'a BatchMemory,
     /// The key map covers the records before this offset.
     pub mapped_to: i64,
     /// The last batches of each known producer, by producer id.
@@ -112,20 +115,24 @@ impl RecordFilter<'_> {
         marker: Option<&Marker>,
         transactions: &mut Transactions,
         scratch: &mut Scratch,
-    ) -> Result<BatchRetention, BatchError> {
+    ) -> Result<BatchRetention, DecompressError> {
         let all_go = if head.is_control() {
             let ends_nothing = transactions.on_control_batch_read(head, marker);
             match (ends_nothing, head.delete_horizon_ms()) {
                 (true, None) if head.count > 0 => {
-                    let records = batch.records(DECOMPRESSED_BYTES_MAX)?;
+                    let held = self.memory.hold_for_cleaner(batch)?;
                     let kept = &mut scratch.kept;
                     kept.clear();
-                    records.walk(|record, span| {
+                    held.records.walk(|record, span| {
                         kept.add(span, record.timestamp);
                         true
                     })?;
                     let horizon = Some(self.new_delete_horizon());
-                    return batch.retained(&records, kept, horizon).map(BatchRetention::Rewrite);
+                    return Ok(BatchRetention::Rewrite(batch.retained(
+                        &held.records,
+                        kept,
+                        horizon,
+                    )?));
                 }
                 (ends_nothing, horizon) => {
                     ends_nothing && horizon.is_none_or(|horizon| horizon <= self.expired_ms)
@@ -149,14 +156,15 @@ impl RecordFilter<'_> {
         head: &ParsedHeader,
         batch: &ValidBatch,
         scratch: &mut Scratch,
-    ) -> Result<BatchRetention, BatchError> {
+    ) -> Result<BatchRetention, DecompressError> {
         let Scratch { records: candidates, kept } = scratch;
         candidates.clear();
         kept.clear();
         let horizon = head.delete_horizon_ms();
         let tombstones_stay = horizon.is_none_or(|horizon| self.expired_ms < horizon);
-        let records = batch.records(DECOMPRESSED_BYTES_MAX)?;
-        records.walk(|record, span| {
+        let mut has_tombstone = false;
+        let held = self.memory.hold_for_cleaner(batch)?;
+        held.records.walk(|record, span| {
             let is_tombstone = record.value.is_none();
             let offset = record.offset.0;
             let is_new = offset >= self.mapped_to;
@@ -171,9 +179,26 @@ impl RecordFilter<'_> {
                 None => Some(self.map.hash(record.key.unwrap_or_default())),
             };
             let timestamp = record.timestamp;
+            if candidates.len() == RECORDS_AT_ONCE {
+                has_tombstone |= self.keep_newest(candidates, kept);
+            }
             candidates.push(Candidate { span, offset, timestamp, key, is_tombstone });
             true
         })?;
+        has_tombstone |= self.keep_newest(candidates, kept);
+        let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.new_delete_horizon());
+        if kept.records_count() == 0 {
+            return self.retain_for_producer(head, batch);
+        }
+        if kept.records_count() == head.count && new_horizon.is_none() {
+            return Ok(BatchRetention::Retain);
+        }
+        Ok(BatchRetention::Rewrite(batch.retained(&held.records, kept, new_horizon)?))
+    }
+
+    /// Moves the candidates that are the newest of their keys to `kept`. Returns whether one of them is a tombstone.
+    #[inline(never)]
+    fn keep_newest(&self, candidates: &mut Vec<Candidate>, kept: &mut Selection) -> bool {
         self.map.prefetch(candidates.iter().filter_map(|record| record.key));
         let mut has_tombstone = false;
         for record in candidates.drain(..) {
@@ -183,14 +208,7 @@ impl RecordFilter<'_> {
                 kept.add(record.span, record.timestamp);
             }
         }
-        let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.new_delete_horizon());
-        if kept.records_count() == 0 {
-            return self.retain_for_producer(head, batch);
-        }
-        if kept.records_count() == head.count && new_horizon.is_none() {
-            return Ok(BatchRetention::Retain);
-        }
-        batch.retained(&records, kept, new_horizon).map(BatchRetention::Rewrite)
+        has_tombstone
     }
 
     /// Handles a batch that loses all its records: keeps it, usually as an empty batch, if the producer's state depends
@@ -199,12 +217,12 @@ impl RecordFilter<'_> {
         &self,
         head: &ParsedHeader,
         batch: &ValidBatch,
-    ) -> Result<BatchRetention, BatchError> {
+    ) -> Result<BatchRetention, DecompressError> {
         match self.producers.get(&head.producer).is_some_and(|last| last.contain(head)) {
             // Never empty a control batch, because without its transaction marker it would not set the producer's
             // epoch.
             true if head.count == 0 || head.is_control() => Ok(BatchRetention::Retain),
-            true => batch.emptied().map(BatchRetention::Rewrite),
+            true => Ok(BatchRetention::Rewrite(batch.emptied()?)),
             false => Ok(BatchRetention::Delete),
         }
     }

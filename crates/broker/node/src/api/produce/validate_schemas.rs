@@ -1,7 +1,7 @@
 //! The second stage of a Produce: checks the schema ids of batches whose topics have schema validation, and waits for
 //! the registry if an id is unknown. See [`crate::clients::schemas`].
 
-use super::bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, RECORD_ERRORS_MAX};
+use super::bounds::{ProduceBounds, RECORD_ERRORS_MAX};
 use super::request::{hosted_partitions, one_batch};
 use super::response::ProduceRefusal;
 use super::{Blocked, Produce, Wait};
@@ -11,9 +11,10 @@ use crate::clients::schemas::{
     LookupSequence, RejectionReason, SchemaId, SchemaQuery, Subjects, Verdict,
 };
 use crate::partition::Partition;
-use headwater_log::RecordProblem;
+use headwater_log::internal::{BatchMemory, BatchUse};
+use headwater_log::{AppendError, RecordProblem};
 use headwater_protocol::messages::produce::{PartitionProduceData, ProduceRequest};
-use headwater_protocol::records::ValidBatch;
+use headwater_protocol::records::{BatchError, CompressionError, ValidBatch};
 use headwater_types::{ErrorCode, Ticket, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -161,7 +162,7 @@ impl SchemaChecks {
         let (reason, refused) = match (scanned.state, scanned.unconfirmed.first()) {
             (State::Valid, _) => return Ok(scanned.batch),
             (State::Invalid, _) | (_, None) => {
-                (RejectionReason::Invalid, scanned.rejection(bounds))
+                (RejectionReason::Invalid, scanned.rejection(partition.batch_memory(), bounds))
             }
             _ if !call.node.schema_cache().has_registry() => {
                 let message = format!(
@@ -208,7 +209,13 @@ impl ScannedBatch {
         let mut batch = one_batch(data.records.clone(), call.api_version)?;
         let subjects = Subjects::of(partition.name(), &partition.config());
         let (mut keys, mut values) = (Ids::default(), Ids::default());
-        let limit = partition.decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX as usize);
+        // The log does not scan this batch again, so the cleaner's limit applies here.
+        let is_held = partition.config().cleanup_policy.compact;
+        let usage = if is_held { BatchUse::Held } else { BatchUse::Streamed };
+        let memory = partition.batch_memory();
+        let refusal = |error: AppendError| ProduceRefusal::new(error.code(), error.to_string());
+        let loan = memory.admit(&batch, usage).map_err(|shortage| refusal(shortage.into()))?;
+        let limit = loan.limit_bytes();
         // Use separate scans for values only, keys only and both, to avoid a branch for each record.
         let scanned = match &subjects {
             [None, _] => batch.scan_schema_ids(limit, |[_, value]| values.add(value)),
@@ -218,7 +225,12 @@ impl ScannedBatch {
                 values.add(value);
             }),
         };
-        scanned.map_err(|error| ProduceRefusal::new(error.code(), error.to_string()))?;
+        scanned.map_err(|error| match error {
+            BatchError::Compression { source: CompressionError::TooLarge { .. }, .. } => {
+                refusal(memory.refuse(limit))
+            }
+            other => ProduceRefusal::new(other.code(), other.to_string()),
+        })?;
         let (mut doubtful, mut state) = (Vec::new(), State::Pending);
         for (ids, subjects) in [keys, values].into_iter().zip(&subjects) {
             let Some(subjects) = subjects else { continue };
@@ -264,10 +276,16 @@ impl ScannedBatch {
 
     /// Builds the error for a batch that failed schema validation. It reads the records again to identify the invalid
     /// ones.
-    fn rejection(&self, bounds: &mut ProduceBounds) -> ProduceRefusal {
+    fn rejection(&self, memory: &BatchMemory, bounds: &mut ProduceBounds) -> ProduceRefusal {
         let (mut problems, mut index) = (Vec::new(), 0);
+        let loan = match memory.admit(&self.batch, BatchUse::Streamed) {
+            Ok(loan) => loan,
+            Err(shortage) => {
+                return ProduceRefusal::new(ErrorCode::RequestTimedOut, shortage.to_string());
+            }
+        };
         // Ignore the result, because the first scan has read the same bytes without an error.
-        let _ = self.batch.for_each_schema_id(DECOMPRESSED_BYTES_MAX as usize, |ids| {
+        let _ = self.batch.for_each_schema_id(loan.limit_bytes(), |ids| {
             if problems.len() < RECORD_ERRORS_MAX {
                 let mut parts = ids.into_iter().zip(&self.subjects);
                 let problem =

@@ -19,6 +19,7 @@ pub(crate) use choice::Candidate;
 use choice::choose;
 use headwater_log::{Cleaning, CleaningStats, CleaningStep, KeyMap, Taken};
 use headwater_metadata::config::BrokerConfig;
+use headwater_settings::{Account, Budget};
 use headwater_types::Now;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
@@ -54,6 +55,8 @@ pub enum CompactError {
 /// The cleaners of a broker.
 pub(crate) struct CleanerManager {
     events: Arc<NodeEvents>,
+    /// The memory of the key maps.
+    memory: Account,
     /// The seed of the key hashes.
     seed: [u64; 2],
     /// Held while a cleaner chooses a log, so that no two choose the same one.
@@ -112,9 +115,10 @@ pub struct CleanerMetrics {
 }
 
 impl CleanerManager {
-    pub fn new(seed: u64, events: Arc<NodeEvents>) -> Self {
+    pub fn new(seed: u64, events: Arc<NodeEvents>, memory: &headwater_settings::Pool) -> Self {
         Self {
             events,
+            memory: memory.account(Budget::Compaction),
             seed: [seed, seed.rotate_left(32)],
             choosing: Mutex::default(),
             state: Mutex::default(),
@@ -326,7 +330,9 @@ impl Cleaner {
         }
         let (_, keys) = self.keys.get_or_insert_with(|| {
             let share = DedupeBufferConfig::per_cleaner(&view.settings);
-            (share, KeyMap::new(share.bytes, share.load_factor, self.manager.seed))
+            let mut keys = KeyMap::new(share.bytes, share.load_factor, self.manager.seed);
+            keys.borrow_from(&self.manager.memory, share.bytes_min);
+            (share, keys)
         });
         let nothing_due_ms = self.manager.state.lock().nothing_due_ms;
         if are_behind(now.monotonic_ms, job.began_ms, nothing_due_ms) {
@@ -385,14 +391,18 @@ fn threads(settings: &BrokerConfig) -> usize {
 #[derive(Clone, Copy, PartialEq)]
 struct DedupeBufferConfig {
     bytes: usize,
+    /// The size while the pool has nothing to lend.
+    bytes_min: usize,
     load_factor: f64,
 }
 
 impl DedupeBufferConfig {
     /// One cleaner's share of the dedupe buffer.
     fn per_cleaner(settings: &BrokerConfig) -> Self {
+        let (bytes, threads) = (settings.log_cleaner_dedupe_buffer_bytes, threads(settings).max(1));
         Self {
-            bytes: settings.log_cleaner_dedupe_buffer_bytes / threads(settings).max(1),
+            bytes: bytes / threads,
+            bytes_min: settings.memory.cap(Budget::Compaction, bytes) / threads,
             load_factor: settings.log_cleaner_dedupe_buffer_load_factor,
         }
     }
