@@ -19,6 +19,11 @@ use headwater_service::{Signals, logging, open_files, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+/// glibc keeps most freed pages for good. `.cargo/config.toml` has jemalloc's options.
+#[cfg(all(feature = "jemalloc", target_os = "linux"))]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// How the program ends; the number is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {

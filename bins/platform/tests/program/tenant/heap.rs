@@ -1,7 +1,7 @@
 //! Measures the memory that a process has not freed.
 //!
-//! glibc returns only the end of a heap to the kernel, so the resident size cannot show a leak. This module reads the
-//! process's anonymous memory, and skips the chunks that glibc has marked as free.
+//! jemalloc returns freed pages, so the resident size is the measure. The demo's build has glibc's allocator, which
+//! returns only the end of a heap. There this module reads the process's anonymous memory, and skips the free chunks.
 
 use std::fs::{File, read_to_string};
 use std::os::unix::fs::FileExt;
@@ -16,6 +16,9 @@ const FREE_BYTES_MIN: usize = 512;
 
 /// The heaps and stacks, without free chunks and without pages of zeros.
 pub fn allocated_mib(process: u32) -> usize {
+    if cfg!(feature = "jemalloc") {
+        return super::resident_mib(process);
+    }
     let memory = File::open(format!("/proc/{process}/mem")).unwrap();
     let (mut bytes, mut errors) = (0, Vec::new());
     for line in read_to_string(format!("/proc/{process}/maps")).unwrap().lines() {
