@@ -4,11 +4,11 @@
 //! broker chooses among the groups of all its partitions, and each group is checked again before its deletion.
 
 use super::PendingOffsets;
-use super::expiry::PAUSE_MS;
+use super::expiry::{PAUSE_MS, expiry_time};
 use crate::groups::{Group, Members};
 use crate::timer::Timer;
 use crate::tombstones::TombstoneBatch;
-use crate::{CoordinatorEvent, Event, Groups, Settings, Turn};
+use crate::{ClusterView, CoordinatorEvent, Event, Groups, Settings, Turn};
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 
@@ -25,7 +25,12 @@ pub struct AbandonedGroup {
 
 impl Groups {
     /// The groups that have been unused for `offsets_retention_ms`, and still have offsets.
-    pub fn abandoned(&self, now: Now, settings: &Settings) -> impl Iterator<Item = AbandonedGroup> {
+    pub fn abandoned(
+        &self,
+        now: Now,
+        cluster: &dyn ClusterView,
+    ) -> impl Iterator<Item = AbandonedGroup> {
+        let (now, settings) = (expiry_time(now, cluster), cluster.settings());
         self.groups.iter().filter_map(move |(id, group)| {
             let idle_ms = group.abandoned_for_ms(now, settings)?;
             Some(AbandonedGroup { id: id.clone(), idle_ms, bytes: group.memory_bytes(id) })
@@ -35,7 +40,7 @@ impl Groups {
     /// Deletes one batch of a group's offsets if it is abandoned, and the group with the last batch.
     pub(crate) fn evict(&mut self, turn: &mut Turn<'_>, group_id: Str) {
         let Some(group) = self.groups.get(&group_id) else { return };
-        let now = super::expiry::expiry_time(turn.now, turn.world);
+        let now = expiry_time(turn.now, turn.world);
         let Some(idle_ms) = group.abandoned_for_ms(now, turn.world.settings()) else { return };
         let pending = PendingOffsets::of(turn, |id| id == &*group_id);
         if pending.partitions(&group_id).next().is_some() {

@@ -224,7 +224,7 @@ impl Coordinator {
 
     /// The abandoned groups, each with its idle time.
     pub fn abandoned(&self) -> Vec<(String, i64)> {
-        let groups = self.shard.machine().abandoned(self.now(), &self.cluster.settings);
+        let groups = self.shard.machine().abandoned(self.now(), &self.cluster);
         groups.map(|group| (group.id.to_string(), group.idle_ms)).collect()
     }
 

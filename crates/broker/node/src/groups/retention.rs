@@ -15,10 +15,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Eviction begins when the groups use this percentage of their budget.
-const EVICT_FROM_PERCENT: usize = 80;
+/// Eviction begins when the groups use this percentage of their budget. A fixed budget's reserve begins there, which
+/// refuses a single principal from about 80 %.
+const EVICT_FROM_PERCENT: usize = 75;
 /// It frees memory down to this percentage.
-const EVICT_TO_PERCENT: usize = 70;
+const EVICT_TO_PERCENT: usize = 65;
 /// After a refusal it frees at least this percentage.
 const EVICTED_PERCENT_MIN: usize = 5;
 /// The most groups that one tick evicts, so that the event queue has room for their log lines.
@@ -110,7 +111,7 @@ impl State {
         let mut abandoned = Vec::new();
         for hosted in node.groups.coordinator.all() {
             hosted.with_machine(|groups| {
-                let own = groups.abandoned(now, &view.group_settings);
+                let own = groups.abandoned(now, view);
                 abandoned.extend(own.map(|group| (hosted.index(), group)));
             });
         }
