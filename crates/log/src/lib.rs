@@ -133,5 +133,6 @@ pub mod internal {
     pub use crate::batch_memory::{BatchMemory, BatchUse, DecompressError, HeldRecords, ScanLoan};
     pub use crate::disk::names::without_alias;
     pub use crate::log::set_aside::{Candidate, candidates};
+    pub use crate::log_dir::deletion::TRUNCATED_RETENTION_MS;
     pub use crate::log_dir::properties::with_cluster_id;
 }

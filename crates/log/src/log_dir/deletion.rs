@@ -16,7 +16,7 @@ use std::path::Path;
 const STRAY_ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
 /// How long to keep the copies of truncated records that [`Log::keep_aside`](crate::Log::keep_aside) makes.
-pub(crate) const TRUNCATED_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
+pub const TRUNCATED_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 impl LogDir {
     /// Records that a partition's topic was deleted, ahead of [`delete_log`](Self::delete_log). Does not touch the

@@ -10,7 +10,7 @@
 mod checkpoint_guard;
 mod checkpoints;
 mod claim;
-mod deletion;
+pub(crate) mod deletion;
 mod future;
 mod inspect;
 mod last_run;

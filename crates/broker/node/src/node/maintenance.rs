@@ -88,8 +88,8 @@ impl Node {
     /// Applies retention to every partition; called every `log.retention.check.interval.ms` on a
     /// thread that may block.
     pub fn apply_retention(&self, now: Now, out: &mut Outbox) -> Vec<PartitionError> {
-        self.storage.wall_ms.store(now.wall_ms, Ordering::Relaxed);
         let view = self.view();
+        self.storage.record_time(&view, now);
         view.partitions.values().filter_map(|one| one.apply_retention(now, out).err()).collect()
     }
 
@@ -102,7 +102,7 @@ impl Node {
         let view = self.view();
         let default =
             TopicConfig::resolve(layers(&self.server, &view.image, self.me), &Configs::new());
-        let now_ms = self.storage.wall_ms.load(Ordering::Relaxed);
+        let now_ms = self.storage.trash_expiry_ms.load(Ordering::Relaxed);
         let errors = self.log_dirs().iter().flat_map(|log_dir| {
             log_dir.storage().remove_deleted_after(now_ms, default.file_delete_delay_ms)
         });

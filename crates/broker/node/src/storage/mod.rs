@@ -25,6 +25,7 @@ use crate::outbox::Outbox;
 use crate::partition::UnreadCache;
 use cleaning::CleanerManager;
 use headwater_log::internal::BatchMemory;
+use headwater_log::internal::TRUNCATED_RETENTION_MS;
 use headwater_metadata::config::BrokerConfig;
 use headwater_settings::Budget;
 use headwater_types::Now;
@@ -54,8 +55,8 @@ pub(crate) struct StorageSubsystem {
     pub unread_cache: Arc<UnreadCache>,
     pub cleaners: Arc<CleanerManager>,
     pub batch_memory: BatchMemory,
-    /// The wall clock time of the last tick or retention pass.
-    pub wall_ms: AtomicI64,
+    /// The time by which deleted and truncated logs expire, as of the last tick or retention pass.
+    pub trash_expiry_ms: AtomicI64,
 }
 
 impl StorageSubsystem {
@@ -84,14 +85,19 @@ impl StorageSubsystem {
             unread_cache: Arc::default(),
             cleaners: Arc::new(CleanerManager::new(seed, Arc::clone(events), pool)),
             batch_memory: BatchMemory::new(pool),
-            wall_ms: AtomicI64::new(0),
+            trash_expiry_ms: AtomicI64::new(0),
         }
     }
 
     /// Records the time, and continues the throttled replica moves.
     pub fn tick(&self, view: &View, now: Now, out: &mut Outbox) {
-        self.wall_ms.store(now.wall_ms, Ordering::Relaxed);
+        self.record_time(view, now);
         self.moves.tick(view.settings.replica_alter_log_dirs_bytes_per_second, now, out);
+    }
+
+    pub fn record_time(&self, view: &View, now: Now) {
+        let expiry_ms = view.clock.expiry_ms(now, TRUNCATED_RETENTION_MS.unsigned_abs());
+        self.trash_expiry_ms.store(expiry_ms, Ordering::Relaxed);
     }
 
     /// Starts the scrubbing, the compaction and the eviction of producer ids that are due.
