@@ -446,6 +446,11 @@ impl Oracle {
         self.clocks_differ = true;
     }
 
+    /// Whether a fault has changed any machine's wall clock.
+    pub(crate) fn has_clock_changed(&self) -> bool {
+        self.clocks_differ
+    }
+
     /// Whether a transaction that began at `since` may be aborted before its timeout. Clock skew can cause that after a
     /// coordinator change, because the new coordinator compares its own wall clock with the start time that its
     /// predecessor stored.

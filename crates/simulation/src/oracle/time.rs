@@ -26,6 +26,7 @@ pub(super) struct Times {
     timestamps_seed: Option<u64>,
     /// The broker's retention, if it is short enough for records to expire.
     retention: Option<Micros>,
+    do_producers_expire: bool,
     /// The acknowledged batches of expiring topics by their first offsets, with the time before which none had arrived.
     sent_at: BTreeMap<Key, BTreeMap<i64, Micros>>,
 }
@@ -34,6 +35,12 @@ impl Oracle {
     pub(crate) fn record_time_plan(&mut self, plan: &Plan) {
         self.times.timestamps_seed = Some(plan.seed).filter(|_| plan.has_odd_timestamps);
         self.times.retention = plan.short_retention_ms().map(|ms| ms * MS);
+        self.times.do_producers_expire = plan.expires_producers();
+    }
+
+    /// Whether idle producers expire during the run.
+    pub(crate) fn do_producers_expire(&self) -> bool {
+        self.times.do_producers_expire
     }
 
     /// The topic config with which a topic keeps its records although the broker's retention is short.

@@ -104,6 +104,10 @@ impl Workload for OneShotProducer {
     }
 
     fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        // A clock that was ahead rightly delays the expiry, for longer than a run lasts.
+        if context.oracle.has_clock_changed() {
+            self.stage = Stage::Done;
+        }
         if self.stage == Stage::Done {
             return;
         }

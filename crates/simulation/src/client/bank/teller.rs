@@ -615,6 +615,12 @@ impl Teller {
                     context.oracle.violated("a decided transaction is completed soon", told);
                 }
             }
+            // As in Apache Kafka, a marker gives an expired producer a state without a sequence number.
+            Some(ErrorCode::OutOfOrderSequenceNumber)
+                if matches!(step, Step::Write(_)) && context.oracle.do_producers_expire() =>
+            {
+                self.restart()
+            }
             Some(error) if error.is_retriable() => {}
             // These errors are expected if a fault or another teller interfered with the transfer. `InvalidTxnState`
             // and `TransactionAbortable` come from a former coordinator, or follow a transaction timeout.
