@@ -1,6 +1,7 @@
-//! Eight concurrent requests with the bodies that take the most memory for their size.
+//! Eight concurrent requests with the bodies that take the most memory for their size, and the services under a limit.
 
 use crate::support::*;
+use headwater_harness::wait::block_until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -192,4 +193,61 @@ fn a_request_that_grows_beyond_its_estimate_is_stopped() {
             "{status}"
         );
     }
+}
+
+fn long_schema(number: usize) -> String {
+    let doc = "x".repeat(200_000);
+    let schema = json!({"type": "record", "name": format!("r{number}"), "doc": doc, "fields": []});
+    json!({"schema": schema.to_string()}).to_string()
+}
+
+/// Each of these is at least twice as large as its budget's own share.
+#[test]
+fn under_a_limit_the_services_borrow_from_the_pool() {
+    let mut platform = Platform::start("--set memory.limit.bytes=268435456");
+    let mut send = |part: &str, request: &str, body: &str| {
+        let (status, answer) = ask(&platform.address(part), request, "", body);
+        assert!(status < 300, "{request}: {status} {answer:.500}");
+        answer
+    };
+    for number in 0..50 {
+        send("registry", &format!("POST /subjects/s{number}/versions"), &long_schema(number));
+    }
+    let connector = json!({
+        "connector.class": "headwater.GeneratorConnector",
+        "kafka.topic": "generated",
+        "iterations": "1",
+        "tasks.max": "30",
+    });
+    send("connect", "PUT /connectors/wide/config", &connector.to_string());
+    for _ in 0..14 {
+        send("rest", "POST /consumers/readers", "{}");
+    }
+    for (part, holder) in [
+        ("registry", r#"budget="schemas",holder="s"#),
+        ("connect", r#"budget="connectors",holder="wide""#),
+        ("rest", r#"budget="rest_consumers",holder="User:ANONYMOUS in readers""#),
+    ] {
+        let metrics = send(part, "GET /metrics", "");
+        assert!(metrics.contains(holder), "{metrics}");
+    }
+}
+
+#[test]
+fn a_service_without_a_broker_reports_its_refusals_and_stays_ready() {
+    let [one, other] = [(); 2].map(|()| TempDir::new().unwrap());
+    let line = format!("{BROKER} --without {}", PARTS[1..].join(","));
+    let mut broker = Running::start(&mut program(&one, &line));
+    let line = format!(
+        "registry --listen 0 --bootstrap-server {} --set max.state.memory.size=1000",
+        broker.broker()
+    );
+    let mut alone = Running::start(&mut program(&other, &line));
+    let registry = alone.registry();
+    let (status, answer) = ask(&registry, "POST /subjects/a/versions", "", &long_schema(0));
+    assert!(status == 422 && answer.contains("max.state.memory.size"), "{answer:.500}");
+    block_until(|| match ask(&registry, "GET /readyz", "", "") {
+        (200, text) if text.starts_with("ready\nmemory_refused: schemas") => Ok(()),
+        answer => Err(format!("{answer:?}")),
+    });
 }

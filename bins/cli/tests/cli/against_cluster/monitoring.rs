@@ -105,3 +105,45 @@ fn a_broker_without_room_for_metadata_is_not_called_down() {
         assert!(began.elapsed() < RUN_TIME_MAX, "{health}");
     }
 }
+
+#[test]
+fn a_full_budget_shows_its_holder_and_fails_health_but_blocks_no_restart() {
+    let cluster = Cluster(TestCluster::start_with(1, [("memory.limit.bytes", "268435456")]));
+    cluster.json("topic create t");
+    cluster.json("group reset-offsets billing --topic t --to-offset 0 --execute");
+    let groups = || {
+        let broker = cluster.json("cluster memory")["brokers"][0].take();
+        assert_eq!(broker["limit_bytes"], 256 << 20);
+        assert!(broker["pool_used_bytes"].as_u64() < broker["pool_bytes"].as_u64(), "{broker}");
+        broker["budgets"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|it| it["name"] == "groups")
+            .unwrap()
+            .clone()
+    };
+    let roomy = groups();
+    assert_eq!([&roomy["state"], &roomy["holders"][0]["name"]], ["ok", "billing"]);
+    assert!(kinds(&cluster.json("cluster health")).iter().all(|it| !it.starts_with("memory")));
+    cluster.refuses("cluster memory 9", "no node 9");
+
+    let setting = "group.coordinator.memory.bytes";
+    cluster.json(&format!("config alter --cluster --set {setting}={}", roomy["used_bytes"]));
+    assert_eq!([&groups()["state"], &groups()["setting"]], ["low", setting]);
+    assert_eq!(kinds(&cluster.ends_with(1, "cluster health"))[0], "memory_low");
+
+    assert!(
+        !cluster.run("group reset-offsets new --topic t --to-offset 0 --execute").status.success()
+    );
+    block_until(|| match groups() {
+        full if full["state"] == "refusing" => Ok(()),
+        full => Err(full.to_string()),
+    });
+    let finding = cluster.ends_with(1, "cluster health")["findings"][0].take();
+    assert_eq!([&finding["kind"], &finding["severity"]], ["memory_refused", "critical"]);
+    let text = finding.to_string();
+    assert!(text.contains("largest holder billing") && text.contains(setting), "{text}");
+    assert!(kinds(&cluster.json("cluster health --brokers-only")).contains(&"memory_refused"));
+    cluster.json("cluster health --before-stop 1");
+}

@@ -21,7 +21,7 @@ const COLUMNS_BYTES_MAX: usize = 300_000;
 const COLUMNS_MAX: usize = 1_000;
 /// The buffers of a query or a consumer without a memory limit.
 const READER_BYTES: usize = 4 << 20;
-/// This is more than a service takes under the limit, and less than the usual limit on open files.
+/// This is more than a service keeps while the pool is short, and less than the usual limit on open files.
 const CONNECTIONS_MAX: usize = 500;
 const UNREAD_RESPONSES_MAX: usize = 16;
 /// The processing log's stream and the tenant's first one stay, and so do the test's own connections.
@@ -252,7 +252,9 @@ impl Tenant {
             (&self.registry, "http_connections"),
             (&self.connect, "connectors"),
             (&self.sql, "sql_catalog"),
+            (&self.sql, "push_queries"),
             (&self.sql, "transient_queries"),
+            (&self.rest, "rest_consumers"),
             (&self.console, "console_reads"),
             (&self.console, "console_long_reads"),
         ] {
@@ -334,7 +336,7 @@ impl Tenant {
 /// Whether the service has carried the request out. Any error must name a limit.
 fn accepted(address: &str, request: &str, body: &str) -> bool {
     let (status, answer) = ask(address, request, "", body);
-    let is_limit = matches!(status, 413 | 429) || answer.contains("max.state.memory.size");
+    let is_limit = matches!(status, 413 | 429) || answer.contains("The memory budget");
     assert!(status < 300 || is_limit, "{request:.50}: {status} {answer:.500}");
     status < 300
 }

@@ -25,7 +25,6 @@ use crate::store::{Config, Deleted, Guid, Mode, Record, RuleSet, Schema, Store, 
 use headwater_http::StoredState;
 use serde::Serialize;
 use std::borrow::Cow;
-use std::sync::Arc;
 
 /// The parts of the registry's settings that bear on its answers.
 #[derive(Clone, Debug)]
