@@ -57,6 +57,9 @@ pub(crate) const GROWTH: i16 = 8;
 /// The level whose coordinators keep the producers of a deleted transactional id fenced.
 pub const TRANSACTIONAL_ID_DELETION: i16 = 8;
 
+/// The level from which a leader tells a late follower when its records arrived.
+pub const ARRIVALS: i16 = 8;
+
 /// The feature levels that this release supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER_MARK };
 

@@ -373,7 +373,7 @@ impl Log {
             self.epochs_dirty |= self.epochs.assign(head.epoch, head.base);
             self.log_end = self.log_end.max(EndOffset::after(Offset(head.last)));
         }
-        self.arrivals.record(arrived_ms, now_ms);
+        self.arrivals.record(arrived_ms);
         if begins_segment {
             self.mark_arrivals(self.log_end.0);
         }

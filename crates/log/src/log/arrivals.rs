@@ -4,27 +4,31 @@
 //! without a mark of its own takes the next one, so a lost mark makes a timer late and never early. Marks name offsets
 //! and not files, so they outlast compaction and moves.
 //!
-//! The file `headwater-arrivals-v1` stores the marks: a CRC-32C, and then 20 bytes for each. It is never synced. After a
-//! crash, the records behind its last mark count as new once. Apache Kafka and earlier releases ignore the file, and may
-//! truncate the log meanwhile. So each mark has the leader epoch of its last record, and counts only if that still fits.
+//! The file `headwater-arrivals-v1` stores the marks: a CRC-32C, and then 20 bytes for each. Only a clean stop syncs it.
+//! After a crash, the records behind its last mark count as new once.
+//!
+//! Apache Kafka and earlier releases ignore the file, and may truncate the log meanwhile. So each mark has the leader
+//! epoch of its last record, and counts only if that still fits.
 
 use super::Log;
 use super::head::{crc32c, i32_at, i64_at};
 use crate::checkpoint::FILE_BYTES_MAX;
-use crate::disk::{DirEntry, DiskError, read_whole, write_whole_unsynced};
+use crate::disk::{DirEntry, DiskError, DiskFile, read_whole, write_whole_unsynced};
 use crate::error::ReadError;
 use crate::log_dir::METADATA_TOPIC;
 use headwater_types::Offset;
+use std::sync::Arc;
 
 const FILE: &str = "headwater-arrivals-v1";
 const MARK_BYTES: usize = 20;
 
 /// The number of periodic marks within `producer.id.expiration.ms`. They date the producers of a reopened log.
 const MARKS_PER_EXPIRATION: u64 = 24;
-/// If the clock is more than this behind an earlier arrival, it is wrong and dates no record.
-const CLOCK_BEHIND_MS_MAX: i64 = 60_000;
+/// An arrival that is further in the future than this was dated by a wrong clock. A nearer one may be right, because a
+/// round of housekeeping reads the clock only at its start.
+const ARRIVAL_AHEAD_MS_MAX: i64 = 300_000;
 /// A timestamp that is further in the future than this is a client's mistake, such as a time in microseconds.
-const AHEAD_MS_MAX: i64 = 365 * 24 * 3_600_000;
+const TIMESTAMP_AHEAD_MS_MAX: i64 = 365 * 24 * 3_600_000;
 
 /// The arrival times of a log's records.
 #[derive(Clone, Debug, Default)]
@@ -33,10 +37,10 @@ pub(super) struct Arrivals {
     marks: Vec<Mark>,
     /// The time of the last append, and at least that of the last mark. `None` before the first record.
     latest_ms: Option<i64>,
-    /// Whether records were appended while the clock was behind. They get no mark until it has caught up.
-    is_undated: bool,
     /// Whether `marks` differs from the file.
     is_changed: bool,
+    /// Whether the file was written, and is not queued for a sync.
+    is_unsynced: bool,
     has_file: bool,
 }
 
@@ -56,11 +60,9 @@ impl Arrivals {
         self.marks.get(covering).map(|mark| mark.at_ms).or(self.latest_ms)
     }
 
-    /// Notes an append at `now_ms` of records that the cluster has had since `arrived_ms`.
-    pub fn record(&mut self, arrived_ms: i64, now_ms: i64) {
-        let latest_ms = self.latest_ms.unwrap_or(arrived_ms);
-        self.is_undated = latest_ms.saturating_sub(now_ms) > CLOCK_BEHIND_MS_MAX;
-        self.latest_ms = Some(latest_ms.max(arrived_ms));
+    /// Notes an append. A clock that has gone back makes no record older than an earlier one.
+    pub fn record(&mut self, arrived_ms: i64) {
+        self.latest_ms = self.latest_ms.max(Some(arrived_ms));
     }
 
     /// A copy for a log in another directory.
@@ -95,9 +97,6 @@ impl Log {
     /// Stores the arrival times of recent records. Call it about once a minute. A failure only makes those records count
     /// as new after a crash, so it is ignored.
     pub fn store_arrivals(&mut self, now_ms: i64) {
-        if self.arrivals.is_undated {
-            self.arrivals.record(now_ms, now_ms);
-        }
         let interval_ms = self.config.producer_id_expiration_ms / MARKS_PER_EXPIRATION;
         let last = self.arrivals.marks.last();
         if last.is_none_or(|last| last.at_ms.saturating_add_unsigned(interval_ms) <= now_ms) {
@@ -109,11 +108,28 @@ impl Log {
         }
     }
 
+    /// Lowers the times that a clock has stamped while it was ahead, because they would stop retention and the expiry of
+    /// producers. The caller must trust `now_ms`: one that is behind would make the records too old.
+    pub fn lower_future_arrivals(&mut self, now_ms: i64) {
+        let limit_ms = now_ms.saturating_add(ARRIVAL_AHEAD_MS_MAX);
+        if self.arrivals.latest_ms <= Some(limit_ms) {
+            return;
+        }
+        (self.arrivals.latest_ms, self.arrivals.is_changed) = (Some(limit_ms), true);
+        for mark in &mut self.arrivals.marks {
+            mark.at_ms = mark.at_ms.min(limit_ms);
+        }
+        if let Some(active) = &mut self.active {
+            active.created_ms = active.created_ms.min(limit_ms);
+        }
+        self.producers.lower_times(limit_ms);
+    }
+
     /// The later of a segment's arrival and its largest timestamp. The timestamp counts too, because it protects recent
     /// records from an arrival that a wrong clock has dated.
     pub(super) fn arrived_or_newest_ms(&self, base: i64, now_ms: i64) -> Result<i64, ReadError> {
         let (arrived_ms, largest) = (self.segment_arrived_ms(base), self.largest_timestamp(base)?);
-        if largest > now_ms && largest.saturating_sub(arrived_ms) > AHEAD_MS_MAX {
+        if largest > now_ms && largest.saturating_sub(arrived_ms) > TIMESTAMP_AHEAD_MS_MAX {
             return Ok(arrived_ms);
         }
         Ok(arrived_ms.max(largest))
@@ -128,7 +144,6 @@ impl Log {
     pub(super) fn mark_arrivals(&mut self, end: i64) {
         if let Some(at_ms) = self.arrivals.latest_ms
             && end > self.arrivals.marked_end()
-            && !self.arrivals.is_undated
         {
             self.arrivals.marks.push(Mark { end, epoch: self.epoch_before(end), at_ms });
             self.arrivals.is_changed = true;
@@ -144,16 +159,27 @@ impl Log {
         }
     }
 
-    /// Writes the marks if they have changed.
-    pub(super) fn write_arrivals(&mut self) {
+    /// Marks the log's end at a clean stop, and lets the last sync cover the file.
+    pub(super) fn close_arrivals(&mut self) {
+        self.mark_arrivals(self.log_end.0);
+        self.arrivals.is_changed |= self.arrivals.is_unsynced;
+        if let Some(file) = self.write_arrivals() {
+            self.queue_for_sync(file);
+            self.arrivals.is_unsynced = false;
+        }
+    }
+
+    /// Writes the marks if they have changed, and then returns the file.
+    fn write_arrivals(&mut self) -> Option<Arc<dyn DiskFile>> {
         let may_write = self.failure.is_none() && !self.quarantine.found_at_open;
         if !self.arrivals.is_changed || !may_write || self.identity.topic == METADATA_TOPIC {
-            return;
+            return None;
         }
-        let bytes = to_bytes(&self.arrivals.marks);
-        if write_whole_unsynced(&*self.disk, &self.dir.join(FILE), &bytes).is_ok() {
-            (self.arrivals.is_changed, self.arrivals.has_file) = (false, true);
-        }
+        let arrivals = &mut self.arrivals;
+        let bytes = to_bytes(&arrivals.marks);
+        let file = write_whole_unsynced(&*self.disk, &self.dir.join(FILE), &bytes).ok()?;
+        (arrivals.is_changed, arrivals.is_unsynced, arrivals.has_file) = (false, true, true);
+        Some(file)
     }
 
     /// Dates the records, the active segment and the producers of a log that is being opened.
@@ -166,11 +192,9 @@ impl Log {
         let fitting = marks.iter().take_while(|mark| self.fits(mark)).count();
         let is_stale = fitting < marks.len();
         marks.truncate(fitting);
-        // A time in the future holds back all later ones, so forget it once its records are gone.
-        marks.retain(|mark| mark.end > self.log_start.0 || mark.at_ms <= now_ms);
         let latest_ms = marks.last().map(|mark| mark.at_ms);
         self.arrivals =
-            Arrivals { marks, latest_ms, is_undated: false, is_changed: is_stale, has_file };
+            Arrivals { marks, latest_ms, is_changed: is_stale, has_file, ..Arrivals::default() };
         self.date_unmarked(now_ms);
         if is_stale {
             self.write_arrivals();
@@ -210,16 +234,17 @@ impl Log {
                 continue;
             }
             // Earlier releases kept a segment with a timestamp in the far future, so the upgrade must not delete it.
-            let is_ahead = |timestamp: i64| timestamp.saturating_sub(modified_ms) > AHEAD_MS_MAX;
+            let is_ahead =
+                |timestamp: i64| timestamp.saturating_sub(modified_ms) > TIMESTAMP_AHEAD_MS_MAX;
             let is_credible = (stored_ms..now_ms).contains(&modified_ms)
                 && !self.time_entry(base, |_| true).is_some_and(|last| is_ahead(last.timestamp));
             let arrived_ms = if is_credible { modified_ms } else { now_ms };
-            self.arrivals.record(arrived_ms, now_ms);
+            self.arrivals.record(arrived_ms);
             self.mark_arrivals(end);
         }
         let has_state = self.log_end.0 > self.log_start.0 || self.producers.count() > 0;
         if has_state && self.log_end.0 > self.arrivals.marked_end() {
-            self.arrivals.record(now_ms, now_ms);
+            self.arrivals.record(now_ms);
             self.mark_arrivals(self.log_end.0);
         }
     }

@@ -183,8 +183,7 @@ impl Log {
         // syncing it.
         self.epochs_dirty |= self.recovered.is_some();
         self.write_epochs()?;
-        self.mark_arrivals(self.log_end.0);
-        self.write_arrivals();
+        self.close_arrivals();
         let plan = self.begin_last_sync();
         self.sync.closing = true;
         Ok(plan)

@@ -279,24 +279,23 @@ fn open_transactions_and_recent_or_unsynced_records_are_not_compacted() {
     let bounds = |log: &Log, high_watermark, now_ms| {
         log.cleanable(EndOffset(high_watermark), now_ms).unwrap().first_uncleanable.0
     };
-    assert_eq!(bounds(&log, 3, NOW), 0, "nothing is durable");
+    let due_ms = NOW + lag_ms as i64;
+    assert_eq!(bounds(&log, 3, due_ms), 0, "nothing is durable");
     sync(&mut log, &disk);
-    assert_eq!(bounds(&log, 3, NOW), 3);
-    assert_eq!(bounds(&log, 2, NOW), 2);
-    assert_eq!(bounds(&log, 3, T0 + lag_ms as i64 - 1), 0);
-    assert_eq!(bounds(&log, 3, T0 + lag_ms as i64), 3);
+    assert_eq!(bounds(&log, 3, due_ms), 3);
+    assert_eq!(bounds(&log, 2, due_ms), 2);
+    assert_eq!(bounds(&log, 3, due_ms - 1), 0);
     put(&mut log, &[("a", Some("1"))], BatchOptions { transactional: true, ..stamped(7, 0, 0) });
     close(&mut log, &disk);
-    assert_eq!(bounds(&log, 4, NOW), 3, "a transaction is open");
+    assert_eq!(bounds(&log, 4, due_ms), 3, "a transaction is open");
 
-    let all = log.cleanable(log.log_end(), NOW).unwrap();
+    let all = log.cleanable(log.log_end(), due_ms).unwrap();
     assert_eq!((all.clean_bytes, all.compaction_delay_ms), (0, 0));
     assert!(all.cleanable_bytes > all.uncleanable_bytes && all.dirty_ratio() == 1.0);
-    let max_compaction_lag_ms = (NOW - T0 - 5) as u64;
-    log.set_config(Arc::new(LogConfig { max_compaction_lag_ms, ..config }));
-    assert_eq!(log.cleanable(log.log_end(), NOW).unwrap().compaction_delay_ms, 5);
-    clean(&mut log, &mut map(), NOW).unwrap();
-    assert_eq!(log.cleanable(log.log_end(), NOW).unwrap().dirty_ratio(), 0.0);
+    log.set_config(Arc::new(LogConfig { max_compaction_lag_ms: lag_ms - 5, ..config }));
+    assert_eq!(log.cleanable(log.log_end(), due_ms).unwrap().compaction_delay_ms, 5);
+    clean(&mut log, &mut map(), due_ms).unwrap();
+    assert_eq!(log.cleanable(log.log_end(), due_ms).unwrap().dirty_ratio(), 0.0);
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_none_or(|extension| extension != "txncrc"))
-        .filter(|path| !path.to_string_lossy().contains("headwater-segments-"))
+        .filter(|path| !path.file_name().unwrap().to_string_lossy().starts_with("headwater-"))
         .map(|path| (path.strip_prefix(dir).unwrap().to_owned(), std::fs::read(path).unwrap()))
         .collect();
     files.sort();

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod append;
 #[cfg(test)]
+mod arrivals;
+#[cfg(test)]
 mod check;
 #[cfg(test)]
 mod claims;

@@ -227,8 +227,12 @@ impl Partition {
         if self.needs_opening() {
             self.open_blocking(now, out);
         }
+        let is_clock_compared = self.broker.clock.expiry_ms(now, 0) > 0;
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             let high_watermark = serving.high_watermark();
+            if is_clock_compared {
+                serving.log.lower_future_arrivals(now.wall_ms);
+            }
             serving.log.store_arrivals(now.wall_ms);
             let idle_ms = serving.log.config().producer_id_expiration_ms;
             let expiry_ms = self.broker.clock.expiry_ms(now, idle_ms);

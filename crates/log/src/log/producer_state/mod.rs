@@ -291,6 +291,13 @@ impl ProducerStateManager {
         }
     }
 
+    /// Lowers the time of each producer's last write to at most `limit_ms`.
+    pub fn lower_times(&mut self, limit_ms: i64) {
+        for entry in self.by_id.values_mut() {
+            entry.written_ms = entry.written_ms.min(Some(limit_ms));
+        }
+    }
+
     /// Expires producers that have been idle too long and have no open transaction.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: u64) {
         self.by_id.retain(|_, entry| {

@@ -21,6 +21,8 @@ pub struct Log {
     pub aborted: Vec<AbortedTxn>,
     /// How far the last stable offset lies behind the log end offset.
     pub unstable: i64,
+    /// When all records arrived. By default a segment's last record arrived at its end offset.
+    pub arrived_ms: Option<i64>,
     /// The local log's start and end offsets, leader epochs and tiering settings.
     pub local: LocalState,
 }
@@ -105,7 +107,7 @@ impl LocalLog for Log {
                 end: EndOffset(pair[1]),
                 bytes: self.size(pair[0], pair[1]),
                 newest_ms: pair[1] * 10 - 10,
-                modified_ms: pair[1],
+                modified_ms: self.arrived_ms.unwrap_or(pair[1]),
             });
         }
         local.active_bytes = self.size(*self.bases.last().unwrap(), i64::MAX);

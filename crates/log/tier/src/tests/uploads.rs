@@ -94,6 +94,32 @@ fn future_timestamps_keep_a_segment_in_the_store_but_not_on_disk() {
 }
 
 #[test]
+fn an_uploaded_backfill_stays_from_its_arrival_unless_the_topic_counts_timestamps() {
+    for (by_timestamp, now_ms, start) in [(false, 1_050, 0), (false, 1_051, 20), (true, 160, 10)] {
+        let (store, mut leader) = (new_store(), Leader::first(&[10, 20]));
+        leader.log.arrived_ms = Some(1_000);
+        leader.settle(&store);
+        // The manifest alone must know the arrival, because a later leader may never have had the segments.
+        (leader.log.arrived_ms, leader.now_ms) = (None, now_ms);
+        leader.log.local.retention.ms = Some(50);
+        leader.log.local.retention_by_timestamp = by_timestamp;
+        assert_eq!(leader.settle(&store).start, Offset(start), "{by_timestamp} {now_ms}");
+    }
+}
+
+#[test]
+fn local_retention_keeps_a_backfill_from_its_arrival() {
+    let (store, mut leader) = (new_store(), Leader::first(&[10, 20]));
+    leader.log.arrived_ms = Some(1_000);
+    leader.settle(&store);
+    leader.log.local.local_retention.ms = Some(50);
+    for (now_ms, start) in [(1_050, 0), (1_051, 20)] {
+        leader.now_ms = now_ms;
+        assert_eq!(leader.step(&store).unwrap().local_start, Offset(start));
+    }
+}
+
+#[test]
 fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
     let (store, mut first) = (new_store(), Leader::first(&[10, 20, 30]));
     first.settle(&store);

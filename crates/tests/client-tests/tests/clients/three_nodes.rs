@@ -442,14 +442,20 @@ async fn members_outlive_their_coordinator_and_never_share_a_partition() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_replica_answers_alike_after_retention_and_compaction() {
     let mut cluster = start();
-    // The records are an hour apart, so each has its own segment. Retention keeps the last five.
+    // The timestamps are an hour apart. A topic with its own retention counts event time, so each record has its own
+    // segment. Retention keeps the last five, where the policy has it.
     let (segments, kept) = (("segment.ms", "1800000"), (HOUR_MS * 11 / 2).to_string());
     create(&cluster, "aged", 1, &[segments, ("retention.ms", &kept)]).await;
     create(
         &cluster,
         "table",
         1,
-        &[segments, ("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")],
+        &[
+            segments,
+            ("retention.ms", &kept),
+            ("cleanup.policy", "compact"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ],
     )
     .await;
     let now_ms =

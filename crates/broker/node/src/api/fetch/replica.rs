@@ -17,6 +17,7 @@ use crate::partition::{
 use crate::replica_fetch::{self, ReplicaIdentity};
 use crate::replication::replica_session::{ReplicaSession, Urgency};
 use headwater_log::ReadError;
+use headwater_metadata::version;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, PartitionData,
 };
@@ -244,7 +245,9 @@ impl Fetch {
                     if wants_sync {
                         replica_fetch::set_wants_sync(&mut data);
                     }
-                    if let Some(arrived_ms) = arrived_ms {
+                    if let Some(arrived_ms) = arrived_ms
+                        && call.view.image.feature_level(version::FEATURE) >= version::ARRIVALS
+                    {
                         replica_fetch::set_arrival(&mut data, arrived_ms, call.now);
                     }
                     self.add_to_response(id, data);

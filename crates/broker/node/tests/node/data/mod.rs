@@ -1,5 +1,6 @@
 //! Tests the data path: produce, fetch, offsets, producer ids, and the timing and order of responses.
 
+mod arrivals;
 mod balancer;
 mod busy;
 mod cleaning;

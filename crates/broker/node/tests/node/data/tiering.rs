@@ -143,8 +143,8 @@ fn an_idle_segment_rolls_by_its_own_age_and_not_by_record_timestamps() {
         local.segments.iter().map(|one| (one.end.0, one.newest_ms)).collect::<Vec<_>>()
     };
     assert_eq!(closed_after(1_000), []);
-    assert_eq!(closed_after(1), [(1, T0)]);
-    assert_eq!(closed_after(5_000), [(1, T0)], "an empty segment stays");
+    assert_eq!(closed_after(1), [(1, T0 + 60_000)]);
+    assert_eq!(closed_after(5_000), [(1, T0 + 60_000)], "an empty segment stays");
     let status = partition(&broker).tier_status().expect("tiered");
     assert_eq!(status.pending_bytes, status.local_bytes);
     assert_eq!(status.pending_since_ms, Some(T0 + 60_000));

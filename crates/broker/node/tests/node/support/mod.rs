@@ -13,7 +13,7 @@ use headwater_metadata::command::{
 use headwater_metadata::config::{ServerConfig, TableRules};
 use headwater_metadata::decide::{DecideContext, Policy, decide};
 use headwater_metadata::image::{Delta, Endpoint, Image, Position, SecurityProtocol, delta};
-use headwater_metadata::version::{SHARE_FEATURE, SHARE_LEVELS};
+use headwater_metadata::version::{FEATURE, SHARE_FEATURE, SHARE_LEVELS, SUPPORTED};
 use headwater_node::authorizer::{AllowAll, Authorizer};
 use headwater_node::quorum::{NoQuorum, QuorumSource};
 use headwater_node::{
@@ -57,6 +57,8 @@ pub struct Options {
     pub balances_by_default: bool,
     /// Whether the test runs the transfers of leadership. Otherwise each leader confirms its transfer at once.
     pub transfers_leaders: bool,
+    /// Whether the cluster begins at the newest level of `headwater.version`. Otherwise it has no level.
+    pub has_newest_level: bool,
     /// The number of log directories.
     pub folders: u8,
     /// Authorizes requests.
@@ -74,6 +76,7 @@ impl Default for Options {
             rules: TableRules::default(),
             balances_by_default: false,
             transfers_leaders: false,
+            has_newest_level: false,
             folders: 1,
             authorizer: Arc::new(AllowAll),
             quorum: Arc::new(NoQuorum),
@@ -177,9 +180,10 @@ impl Broker {
             folders: options.folders,
             out: Outbox::new(),
         };
+        let level = options.has_newest_level.then(|| (FEATURE.to_owned(), SUPPORTED.max_level));
         broker.command(Command::InitializeCluster(InitializeCluster {
             cluster_id: String::from("test-cluster"),
-            features: Vec::new(),
+            features: Vec::from_iter(level),
         }));
         broker.register(ME, log_dirs);
         broker
@@ -191,6 +195,10 @@ impl Broker {
             // Called only for its side effect of setting the node's incarnation id.
             start::registration(&self.node, Vec::new(), incarnation(ME));
         }
+        let mut features = vec![(SHARE_FEATURE.to_owned(), SHARE_LEVELS)];
+        if self.image.feature_level(FEATURE) == SUPPORTED.max_level {
+            features.push((FEATURE.to_owned(), SUPPORTED));
+        }
         self.command(Command::RegisterBroker(RegisterBroker {
             broker,
             cluster_id: None,
@@ -201,7 +209,7 @@ impl Broker {
                 port: 9092,
                 security_protocol: SecurityProtocol::Plaintext,
             }],
-            features: vec![(SHARE_FEATURE.to_owned(), SHARE_LEVELS)],
+            features,
             rack: self.has_racks.then(|| format!("rack-{broker}")),
             log_dirs,
             fenced: false,
