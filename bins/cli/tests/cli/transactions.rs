@@ -5,6 +5,7 @@
 use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
 use headwater_client::{Client, ClientConfig, Destination, parse_bootstrap};
+use headwater_harness::wait::block_until;
 use headwater_producer::{BlockingTransactionalProducer, ProducerConfig, Record};
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
@@ -191,4 +192,40 @@ fn a_live_transaction_is_aborted_by_its_id() {
     assert_eq!(committed(&broker, "live"), "first\n");
     let (code, _, errors) = run(&broker, "transaction abort --transactional-id lvie --execute", "");
     assert!(code == 1 && errors.contains("transactional id lvie does not exist"), "{errors}");
+}
+
+#[test]
+fn idle_ids_are_deleted_and_their_producers_stay_fenced() {
+    let broker = TestBroker::start();
+    for id in ["job-1", "job-2", "other"] {
+        assert_eq!(run(&broker, &format!("produce t --transactional-id {id}"), "").0, 0);
+    }
+    let statuses = |words: &str, code| -> Value {
+        let told = report(&broker, &format!("transaction delete {words}"), code);
+        told["transactions"].as_array().unwrap().iter().map(|row| row["status"].clone()).collect()
+    };
+    let mut producer =
+        BlockingTransactionalProducer::new(ProducerConfig::new(broker.bootstrap()), "job-3")
+            .unwrap();
+    producer.wait(async |producer| {
+        let transaction = producer.begin();
+        transaction.send(Record::to("t").value("live")).await.unwrap().await.unwrap();
+        tokio::task::block_in_place(|| {
+            assert_eq!(run(&broker, "transaction delete --execute", "").0, 2);
+            assert_eq!(statuses("job-1 nobody --execute", 1), json!(["spared"]), "it is young");
+            let all = "--prefix job- --idle 1ms";
+            assert_eq!(statuses(all, 0), json!(["planned", "planned", "spared"]));
+            assert_eq!(statuses(&format!("{all} --execute"), 0), json!(["done", "done", "spared"]));
+            assert_eq!(statuses("--idle 1ms", 0), json!(["spared", "planned"]));
+        });
+        transaction.commit().await.unwrap();
+    });
+    let delete = "transaction delete job-3 --idle 1ms --execute";
+    block_until(|| run(&broker, delete, "").0 == 0);
+    producer.wait(async |producer| {
+        let transaction = producer.begin();
+        assert!(transaction.send(Record::to("t").value("late")).await.unwrap().await.is_err());
+        assert!(transaction.commit().await.is_err());
+    });
+    assert_eq!(committed(&broker, "job-3"), "live\n");
 }

@@ -19,6 +19,7 @@ use headwater_protocol::extension::mirror::action;
 use headwater_protocol::extension::tier;
 use headwater_protocol::header::encode_response;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
+use headwater_protocol::messages::delete_transactional_ids::DeleteTransactionalIdsRequest;
 use headwater_protocol::messages::mirror::MirrorRequest;
 use headwater_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use headwater_protocol::messages::sasl_handshake::SaslHandshakeRequest;
@@ -85,7 +86,15 @@ fn own_cases() -> Vec<Case> {
         let (action, id) = (headwater_protocol::extension::set_aside::action::READ, "0".into());
         case(&[0], SetAsideRequest { action, id, topic: "absent".into(), ..Default::default() })
     };
+    let transactional_ids = vec!["absent".into()];
     vec![
+        case(&[0], DeleteTransactionalIdsRequest { transactional_ids, ..Default::default() })
+            .needs(
+                Operation::Write,
+                Resource::literal(ResourceType::TransactionalId, "absent"),
+                ErrorCode::TransactionalIdAuthorizationFailed.code(),
+            )
+            .then(ErrorCode::TransactionalIdNotFound),
         set_aside().needs(Operation::Read, absent, unreadable).then(ErrorCode::ResourceNotFound),
         set_aside()
             .needs(Operation::Alter, Resource::CLUSTER, unreadable)
