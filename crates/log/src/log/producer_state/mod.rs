@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 /// All producers of a log.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerStateManager {
-    by_id: BTreeMap<i64, ProducerEntry>,
+    /// The entries are boxed, because rising ids leave the tree's nodes half empty.
+    by_id: BTreeMap<i64, Box<ProducerEntry>>,
     /// Maps the first offset of each open transaction to its producer id.
     ongoing: BTreeMap<i64, i64>,
     /// Completed transactions whose marker may not be below the high watermark yet. Maps each transaction's first
@@ -83,7 +84,7 @@ impl ProducerStateManager {
     /// Restores the producer state from a snapshot's entries.
     pub fn from_snapshot(lines: &[Line]) -> Self {
         let by_id: BTreeMap<_, _> =
-            lines.iter().map(|line| (line.producer, line.entry())).collect();
+            lines.iter().map(|line| (line.producer, Box::new(line.entry()))).collect();
         let ongoing = by_id
             .iter()
             .filter_map(|(producer, entry)| Some((entry.transaction_first?, *producer)))
@@ -113,7 +114,7 @@ impl ProducerStateManager {
     }
 
     pub fn get(&self, producer: i64) -> Option<&ProducerEntry> {
-        self.by_id.get(&producer)
+        self.by_id.get(&producer).map(Box::as_ref)
     }
 
     /// See [`ProducerEntry::last_marker_offset`].
@@ -172,7 +173,7 @@ impl ProducerStateManager {
         let place = staged.changed.binary_search_by_key(&head.producer, |(producer, _)| *producer);
         let known = match place {
             Ok(place) => staged.changed.get(place).map(|(_, entry)| entry),
-            Err(_) => self.by_id.get(&head.producer),
+            Err(_) => self.get(head.producer),
         };
         if origin == Some(Origin::Client)
             && let Some(duplicate) = known.and_then(|known| known.duplicate_of(head))
@@ -214,7 +215,7 @@ impl ProducerStateManager {
             if let Some(first) = entry.transaction_first {
                 self.ongoing.insert(first, producer);
             }
-            self.by_id.insert(producer, entry);
+            **self.by_id.entry(producer).or_default() = entry;
         }
         // A follower's append may both begin and end several transactions. Register them all as open first, so that the
         // last stable offset at each marker accounts for those that end later.
@@ -363,7 +364,7 @@ impl ProducerStateManager {
             .range(..offset)
             .filter_map(|(_, producer)| self.by_id.get_key_value(producer))
             .filter(|(_, entry)| entry.batches.newest().is_none_or(|last| last.first.0 < offset))
-            .map(describe)
+            .map(|(producer, entry)| describe(*producer, entry))
             .collect()
     }
 
@@ -387,17 +388,19 @@ impl ProducerStateManager {
 
     /// The producer with the oldest open transaction.
     pub fn oldest_open(&self) -> Option<ActiveProducer> {
-        self.by_id.get_key_value(self.ongoing.values().next()?).map(describe)
+        self.by_id
+            .get_key_value(self.ongoing.values().next()?)
+            .map(|(producer, entry)| describe(*producer, entry))
     }
 
     pub fn list(&self) -> Vec<ActiveProducer> {
-        self.by_id.iter().map(describe).collect()
+        self.by_id.iter().map(|(producer, entry)| describe(*producer, entry)).collect()
     }
 }
 
-fn describe((producer, entry): (&i64, &ProducerEntry)) -> ActiveProducer {
+fn describe(producer: i64, entry: &ProducerEntry) -> ActiveProducer {
     ActiveProducer {
-        producer: ProducerId(*producer),
+        producer: ProducerId(producer),
         epoch: ProducerEpoch(entry.epoch),
         last_sequence: entry.last_sequence(),
         last_timestamp: entry.last_timestamp,

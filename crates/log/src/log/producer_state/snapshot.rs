@@ -98,7 +98,7 @@ pub(crate) fn first_sequence(last_sequence: i32, delta: i32) -> i32 {
 }
 
 /// Serialises a snapshot.
-pub(crate) fn to_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
+pub(crate) fn to_bytes(producers: &BTreeMap<i64, Box<ProducerEntry>>) -> Vec<u8> {
     let mut checked = Vec::with_capacity(4 + producers.len() * ENTRY_BYTES);
     checked.extend(i32::try_from(producers.len()).unwrap_or(i32::MAX).to_be_bytes());
     for (producer, entry) in producers.iter().take(i32::MAX as usize) {
@@ -124,7 +124,7 @@ pub(crate) fn to_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn producers() -> BTreeMap<i64, ProducerEntry> {
+    fn producers() -> BTreeMap<i64, Box<ProducerEntry>> {
         let mut entry = ProducerEntry { epoch: 3, coordinator_epoch: 4, ..Default::default() };
         entry.add(BatchMetadata {
             first_sequence: i32::MAX,
@@ -136,13 +136,14 @@ mod tests {
         entry.transaction_first = Some(10);
         entry.history_unknown = true;
         let marked = ProducerEntry { epoch: 1, last_timestamp: 5, ..Default::default() };
-        BTreeMap::from([(7, entry), (8, marked)])
+        BTreeMap::from([(7, entry.into()), (8, marked.into())])
     }
 
     #[test]
     fn a_producer_snapshot_round_trips() {
         let lines = parse(&to_bytes(&producers())).unwrap();
-        let back: BTreeMap<_, _> = lines.iter().map(|line| (line.producer, line.entry())).collect();
+        let back: BTreeMap<_, _> =
+            lines.iter().map(|line| (line.producer, Box::new(line.entry()))).collect();
         assert_eq!(back, producers());
     }
 
