@@ -416,7 +416,7 @@ impl Connection<'_> {
         let Some(charge) = &self.charge else { return true };
         let is_fetch =
             [ApiKey::Fetch.code(), ApiKey::ShareFetch.code()].contains(&api_key_of(frame));
-        if !is_fetch || !charge.should_wait() {
+        if !is_fetch || !charge.should_wait(|| self.elapsed_ms()) {
             return true;
         }
         let since_ms = since_ms.unwrap_or(self.elapsed_ms());

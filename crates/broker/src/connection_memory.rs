@@ -32,6 +32,10 @@ const MUCH_BYTES: usize = 64 << 10;
 const ANONYMOUS: &str = "User:ANONYMOUS";
 /// Fetches wait when the connections could not grow by this fraction, which responses under way may need.
 const TIGHT_DIVISOR: usize = 2;
+/// No fetch waits for a connection that has made no progress for this time, in ms.
+const STALLED_MS: u64 = 10_000;
+/// The connections are searched for those that make progress at most this often, in ms.
+const SEARCH_PAUSE_MS: u64 = 20;
 
 /// The connections of a broker that has a budget for them.
 pub(crate) struct ConnectionMemory {
@@ -45,6 +49,8 @@ struct Entries {
     by_id: BTreeMap<u64, Entry>,
     /// The sum of each user's entries.
     by_user: BTreeMap<User, Held>,
+    /// The time of the last search, and each user's requests and responses that were making progress.
+    moving: Option<(u64, BTreeMap<User, usize>)>,
     next_id: u64,
     used_bytes: usize,
     charge: Charge,
@@ -87,7 +93,8 @@ impl ConnectionMemory {
             return None;
         }
         let (by_id, by_user, charge) = (BTreeMap::new(), BTreeMap::new(), account.charge(0));
-        let entries = Entries { by_id, by_user, next_id: 0, used_bytes: 0, charge }.into();
+        let entries =
+            Entries { by_id, by_user, moving: None, next_id: 0, used_bytes: 0, charge }.into();
         let assured_bytes = max_bytes.unwrap_or(pool.memory().reserve(Budget::Connections));
         let memory = Arc::new(Self { account, assured_bytes, entries });
         let weak = Arc::downgrade(&memory);
@@ -157,6 +164,21 @@ impl Entries {
         }
     }
 
+    /// The memory of a user's requests and responses that will soon be free.
+    fn moving_bytes(&mut self, user: &User, now_ms: u64) -> usize {
+        self.moving.take_if(|(at_ms, _)| now_ms >= *at_ms + SEARCH_PAUSE_MS);
+        let (_, sums) = self.moving.get_or_insert_with(|| {
+            let mut sums = BTreeMap::new();
+            for Entry { user, held, status } in self.by_id.values() {
+                if held.busy_bytes > 0 && now_ms < status.active_ms.load(Relaxed) + STALLED_MS {
+                    *sums.entry(user.clone()).or_default() += held.busy_bytes;
+                }
+            }
+            (now_ms, sums)
+        });
+        sums.get(user).copied().unwrap_or(0)
+    }
+
     /// Brings the charge up to date. If the pool has no room for that, connections close.
     fn settle(&mut self, now_ms: impl FnOnce() -> u64) {
         if !self.charge.resize_if_room(self.used_bytes) {
@@ -200,14 +222,14 @@ pub(crate) struct ConnectionCharge<'a> {
 
 impl ConnectionCharge<'_> {
     /// Whether a request with a large response should wait, because the memory is tight, and the user's other requests
-    /// and responses hold much of it.
-    pub fn should_wait(&self) -> bool {
+    /// and responses will free much of it.
+    pub fn should_wait(&self, now_ms: impl FnOnce() -> u64) -> bool {
         let ConnectionMemory { account, assured_bytes, entries } = self.memory;
         let used_bytes = account.used();
         if used_bytes <= assured_bytes / 2 || account.has_room(used_bytes / TIGHT_DIVISOR) {
             return false;
         }
-        let of_user = entries.lock().by_user.get(&self.user).map_or(0, |sum| sum.busy_bytes);
+        let of_user = entries.lock().moving_bytes(&self.user, now_ms());
         of_user.saturating_sub(self.busy_bytes) > used_bytes / HEAVY_DIVISOR
     }
 
@@ -301,14 +323,14 @@ mod tests {
         let memory = ConnectionMemory::new(&pool, None).unwrap();
         let [heavy, light] = ["User:a", "User:b"].map(|user| holding(&memory, (user, 1), 0, 0));
         let mut responses = Vec::new();
-        while !heavy.should_wait() {
+        let time = |count: usize| count as u64 * SEARCH_PAUSE_MS;
+        while !heavy.should_wait(|| time(responses.len())) {
             responses.push(holding(&memory, ("User:a", 1), MIB, 0));
         }
         assert!(responses.len() * MIB > 2 * pool.memory().bytes(Budget::Connections).unwrap());
-        assert!(!light.should_wait() && usage(&memory).1 == 0);
+        assert!(!light.should_wait(|| 5_000) && usage(&memory).1 == 0);
         assert_eq!(memory.account.usage().holders[0].0, "User:a");
-        responses.truncate(10);
-        assert!(!heavy.should_wait());
+        assert!(!heavy.should_wait(|| STALLED_MS), "stalled responses free nothing");
     }
 
     fn holding<'a>(

@@ -41,7 +41,12 @@ impl MemorySubsystem {
     }
 
     fn count_replicas(&self, view: &View) {
-        self.hosted_replicas.lock().resize(view.partitions.size() * BrokerConfig::REPLICA_BYTES);
+        let mut bytes = view.partitions.size() * BrokerConfig::REPLICA_BYTES;
+        // An operator who raises the maximum knows that the replicas are mostly idle. They must not empty the pool.
+        if self.replicas.max().is_some() {
+            bytes = view.settings.memory.cap(Budget::Replicas, bytes);
+        }
+        self.hosted_replicas.lock().resize(bytes);
     }
 }
 
@@ -87,9 +92,10 @@ impl Node {
     pub fn admit_replicas(&self, command: &Command) -> Result<(), CommandError> {
         let (view, account) = (self.view(), &self.memory.replicas);
         let (Some(max), None) = (view.settings.max_replicas, account.max()) else { return Ok(()) };
-        let count = new_replicas(&view, command).div_ceil(view.image.broker_count().max(1));
-        // Beyond the maximum, the controller gives the final answer.
-        if count == 0 || view.partitions.size().saturating_add(count) > max {
+        let count = new_replicas(&view, command, max).div_ceil(view.image.broker_count().max(1));
+        // The controller refuses those beyond the maximum.
+        let count = count.min(max.saturating_sub(view.partitions.size()));
+        if count == 0 {
             return Ok(());
         }
         self.memory.count_replicas(&view);
@@ -100,9 +106,16 @@ impl Node {
     }
 }
 
-/// The replicas that a command would add to users' topics.
-fn new_replicas(view: &View, command: &Command) -> usize {
+/// The replicas that a command would add to users' topics. A topic that exceeds `max` on each broker is left to the
+/// controller, whose refusal is final.
+fn new_replicas(view: &View, command: &Command, max: usize) -> usize {
     let (image, mut sum) = (&view.image, 0usize);
+    let mut add = |partitions: usize, factor: usize| {
+        let count = partitions.saturating_mul(factor);
+        if count <= max.saturating_mul(image.broker_count().max(1)) {
+            sum = sum.saturating_add(count);
+        }
+    };
     let given = |number: i32| usize::try_from(number).ok().filter(|number| *number > 0);
     match command {
         Command::CreateTopics(create) if !create.validate_only => {
@@ -114,7 +127,7 @@ fn new_replicas(view: &View, command: &Command) -> usize {
                 let partitions = given(topic.partitions).unwrap_or(topic.assignments.len().max(1));
                 let factor =
                     given(topic.replication_factor.into()).unwrap_or(image.broker_count().min(3));
-                sum = sum.saturating_add(partitions.saturating_mul(factor));
+                add(partitions, factor);
             }
         }
         Command::CreatePartitions(create) if !create.validate_only => {
@@ -123,7 +136,7 @@ fn new_replicas(view: &View, command: &Command) -> usize {
                 let factor = topic.partitions().next().map_or(0, |(_, one)| one.replicas.len());
                 let added =
                     given(more.count).unwrap_or(0).saturating_sub(topic.partitions().count());
-                sum = sum.saturating_add(added.saturating_mul(factor));
+                add(added, factor);
             }
         }
         _ => {}

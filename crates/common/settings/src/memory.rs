@@ -10,6 +10,7 @@ mod budgets;
 mod cgroup;
 mod ledger;
 mod pool;
+mod resident;
 
 pub use budgets::Budget;
 pub use pool::{Account, Charge, Holders, Pool, Shortage, Usage};
@@ -70,7 +71,7 @@ impl Memory {
     pub fn limit_process(setting: Option<i64>, servers: Servers) {
         let cgroup_limit = || cgroup::read_limit().ok().flatten();
         let memory = || Self::new(setting.or_else(cgroup_limit).unwrap_or(-1), servers);
-        OF_PROCESS.get_or_init(|| Pool::measured(memory(), resident_bytes));
+        OF_PROCESS.get_or_init(|| Pool::measured(memory(), resident::bytes));
     }
 
     /// Reads the cgroup again, because a container can be resized in place. Returns the new limit if it has changed.
@@ -110,6 +111,7 @@ impl Memory {
     /// The part of a budget's share that no other can borrow, in bytes.
     pub fn reserve(self, budget: Budget) -> usize {
         match (self.bytes(budget), budget.row()) {
+            (Some(bytes), Some(row)) if row.kind == Kind::Evictable => bytes,
             (Some(bytes), Some(row)) if row.kind != Kind::Fixed => bytes / RESERVE_DIVISOR,
             _ => 0,
         }
@@ -150,13 +152,6 @@ impl Pool {
     pub fn of_broker(memory: Memory) -> Self {
         OF_PROCESS.get().cloned().unwrap_or_else(|| Self::new(memory))
     }
-}
-
-/// This process's anonymous resident memory. The kernel can evict its other pages.
-fn resident_bytes() -> Option<usize> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
-    kib.trim().parse::<usize>().ok()?.checked_mul(1 << 10)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The memory of a producer id in one replica.
-const PRODUCER_ID_BYTES: usize = 400;
+const PRODUCER_ID_BYTES: usize = 300;
 /// Idle ids expire early above this percentage of what the pool would allow, which is before health warns.
 const EVICTION_PERCENT: usize = 75;
 /// The most rejected batches whose retry the broker waits for.
@@ -68,12 +68,20 @@ struct Admission {
     /// The sequence of each producer epoch's first rejected batch, with the time of its last rejection. An unknown
     /// producer may begin at any sequence, so its next batch would otherwise overtake that one.
     awaited: BTreeMap<(TopicPartition, ProducerId, i16), (i32, u64)>,
+    /// The partitions with a rejected batch that did not fit into `awaited`, and the time of the last one. Their unknown
+    /// producers must begin at sequence 0.
+    overflowed: BTreeMap<TopicPartition, u64>,
 }
 
 impl ProducerCeiling {
     pub fn new(pool: &headwater_settings::Pool) -> Self {
         let account = pool.account(Budget::ProducerIds);
-        let state = Admission { charge: account.charge(0), awaited: BTreeMap::new() }.into();
+        let state = Admission {
+            charge: account.charge(0),
+            awaited: BTreeMap::new(),
+            overflowed: BTreeMap::new(),
+        }
+        .into();
         Self { account, is_short: false.into(), state }
     }
 
@@ -103,8 +111,13 @@ impl ProducerCeiling {
     ) -> Result<(), ErrorCode> {
         let held = partition.recount_producer_ids();
         let key = (partition.id(), batch.producer_id, batch.producer_epoch.0);
-        let Admission { charge, awaited } = &mut *self.state.lock();
-        if awaited.get(&key).is_some_and(|(sequence, _)| *sequence < batch.base_sequence) {
+        let Admission { charge, awaited, overflowed } = &mut *self.state.lock();
+        let first_sequence = match awaited.get(&key) {
+            Some((sequence, _)) => *sequence,
+            None if overflowed.contains_key(&key.0) => 0,
+            None => batch.base_sequence,
+        };
+        if first_sequence < batch.base_sequence {
             return Err(ErrorCode::RequestTimedOut);
         }
         self.follow_setting(view);
@@ -113,11 +126,14 @@ impl ProducerCeiling {
             charge.resize(bytes);
         } else if charge.try_resize(bytes).is_err() {
             self.is_short.store(true, Relaxed);
-            let is_awaited = awaited.len() < AWAITED_MAX || awaited.contains_key(&key);
-            if self.account.max().is_some() || !is_awaited {
+            if self.account.max().is_some() {
                 return Err(ErrorCode::PolicyViolation);
             }
-            awaited.insert(key, (batch.base_sequence, now.monotonic_ms));
+            if awaited.len() < AWAITED_MAX || awaited.contains_key(&key) {
+                awaited.insert(key, (batch.base_sequence, now.monotonic_ms));
+            } else {
+                overflowed.insert(key.0, now.monotonic_ms);
+            }
             return Err(ErrorCode::RequestTimedOut);
         }
         awaited.remove(&key);
@@ -140,9 +156,12 @@ impl ProducerCeiling {
 
     fn tick(&self, view: &View, now: Now) {
         self.count(view);
-        let awaited = &mut self.state.lock().awaited;
-        awaited.retain(|_, (_, at_ms)| now.monotonic_ms.saturating_sub(*at_ms) < AWAITED_MS);
-        let is_short = !awaited.is_empty() || !self.account.has_room(PRODUCER_ID_BYTES);
+        let Admission { awaited, overflowed, .. } = &mut *self.state.lock();
+        let is_recent = |at_ms: u64| now.monotonic_ms.saturating_sub(at_ms) < AWAITED_MS;
+        awaited.retain(|_, (_, at_ms)| is_recent(*at_ms));
+        overflowed.retain(|_, at_ms| is_recent(*at_ms));
+        let awaits_retries = !awaited.is_empty() || !overflowed.is_empty();
+        let is_short = awaits_retries || !self.account.has_room(PRODUCER_ID_BYTES);
         self.is_short.store(is_short, Relaxed);
     }
 

@@ -78,6 +78,9 @@ pub(super) enum Kind {
     Fixed,
     /// It counts memory that exists, so the process's resident memory includes it.
     Resident,
+    /// The same, but a shortage takes its memory away. So it keeps its whole share, and may borrow longer than stored
+    /// state, which would otherwise take over what it frees.
+    Evictable,
     /// It counts memory that may be allocated later.
     Promised,
 }
@@ -106,7 +109,7 @@ pub(super) const BUDGETS: [Row; 33] = [
     broker(Budget::Commands, "commands", 1, Kind::Promised),
     broker(Budget::MetadataLog, "metadata_log", 2, Kind::Fixed),
     broker(Budget::Quotas, "quotas", 1, Kind::Fixed),
-    broker(Budget::Connections, "connections", 12, Kind::Resident),
+    broker(Budget::Connections, "connections", 12, Kind::Evictable),
     broker(Budget::RecentBatches, "recent_batches", 2, Kind::Fixed),
     broker(Budget::RemoteChunks, "remote_chunks", 3, Kind::Fixed),
     broker(Budget::Compaction, "compaction", 2, Kind::Promised),

@@ -11,6 +11,10 @@ const LEFT_DIVISOR: usize = 8;
 /// Nothing is refused while the process uses less than this percentage of its limit. The rest holds the reserves, the
 /// fixed budgets and the code.
 const ROOMY_PERCENT: usize = 55;
+const ROOMY_EVICTABLE_PERCENT: usize = 60;
+/// Promised memory keeps resident state from at most this percentage of the limit, because most of it is either never
+/// allocated, or resident already.
+const PROMISED_PERCENT_MAX: usize = 25;
 
 pub(super) struct Ledger {
     memory: Memory,
@@ -60,15 +64,26 @@ impl Ledger {
             } else {
                 free = free.saturating_sub(used.saturating_sub(reserve));
             }
-            if row.kind != Kind::Resident {
+            if matches!(row.kind, Kind::Fixed | Kind::Promised) {
                 promised = promised.saturating_add(used);
             }
         }
         let (used, reserve) = own;
         let by_counts = (reserve + free - free / LEFT_DIVISOR).saturating_sub(used);
         let Some(resident) = resident else { return by_counts };
-        let roomy = limit / 100 * ROOMY_PERCENT;
-        by_counts.max(roomy.saturating_sub(resident).saturating_sub(promised))
+        let below = |percent: usize| (limit / 100 * percent).saturating_sub(resident);
+        let measured = match budget.row().map(|row| row.kind) {
+            Some(Kind::Evictable) => below(ROOMY_EVICTABLE_PERCENT),
+            Some(Kind::Resident) => {
+                let promised = promised.min(limit / 100 * PROMISED_PERCENT_MAX);
+                let of_share = self.memory.bytes(budget).unwrap_or(0).saturating_sub(used);
+                below(ROOMY_PERCENT)
+                    .saturating_sub(promised)
+                    .max(below(ROOMY_PERCENT).min(of_share))
+            }
+            _ => below(ROOMY_PERCENT).saturating_sub(promised),
+        };
+        by_counts.max(measured)
     }
 }
 
@@ -107,7 +122,7 @@ mod tests {
         let memory = Memory::new(256 << 20, Servers::Broker);
         let mut ledger = Ledger::new(memory);
         let room = ledger.room(Budget::Transactions, None);
-        assert!(room > 10 * memory.bytes(Budget::Transactions).unwrap());
+        assert!(room > 8 * memory.bytes(Budget::Transactions).unwrap());
         ledger.record(Budget::Transactions, 0, room);
         assert!(ledger.room(Budget::Groups, None) > 2 * memory.reserve(Budget::Groups));
     }
@@ -117,5 +132,16 @@ mod tests {
         let mut ledger = Ledger::new(Memory::new(256 << 20, Servers::Broker));
         ledger.record(Budget::Replicas, 0, 140 << 20);
         assert_eq!(ledger.room(Budget::Replicas, Some(10 << 20)), 0);
+        assert!(ledger.room(Budget::Groups, Some(10 << 20)) > 60 << 20);
+        assert!(ledger.room(Budget::Connections, Some(10 << 20)) > 128 << 20);
+    }
+
+    #[test]
+    fn connections_can_grow_after_stored_state_has_stopped() {
+        let mut ledger = Ledger::new(Memory::new(256 << 20, Servers::Broker));
+        ledger.record(Budget::Groups, 0, 100 << 20);
+        ledger.record(Budget::Connections, 0, 40 << 20);
+        assert_eq!(ledger.room(Budget::Groups, Some(142 << 20)), 0);
+        assert!(ledger.room(Budget::Connections, Some(142 << 20)) > 10 << 20);
     }
 }
