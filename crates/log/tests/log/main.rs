@@ -13,6 +13,8 @@ mod common;
 #[cfg(test)]
 mod compaction;
 #[cfg(test)]
+mod compaction_memory;
+#[cfg(test)]
 mod compaction_model;
 #[cfg(test)]
 mod compaction_swap;
