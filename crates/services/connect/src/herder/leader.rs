@@ -300,9 +300,12 @@ impl Leader {
         let others = used.saturating_sub(stored.map_or(0, |it| it.bytes(batch_bytes)));
         let wanted = others.saturating_add(connector_bytes(config, tasks, batch_bytes));
         budget.admit(used, wanted).map_err(|shortage| {
-            HerderError::Invalid(format!(
-                "{shortage} Lower tasks.max, delete connectors, or raise that limit."
-            ))
+            let text =
+                format!("{shortage} Lower tasks.max, delete connectors, or raise that limit.");
+            match budget.account().max() {
+                Some(_) => HerderError::Invalid(text),
+                None => HerderError::Busy(text),
+            }
         })
     }
 

@@ -69,6 +69,9 @@ pub(crate) enum HerderError {
     /// The worker's settings forbid the request.
     #[error("{0}")]
     Forbidden(String),
+    /// The memory pool is short, which may pass.
+    #[error("{0}")]
+    Busy(String),
     /// The leader has this URL.
     #[error("The worker at {0} is the leader")]
     NotLeader(String),

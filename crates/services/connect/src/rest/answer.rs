@@ -69,6 +69,7 @@ impl From<HerderError> for Refusal {
             HerderError::Exists(_) | HerderError::Rebalancing => StatusCode::CONFLICT,
             HerderError::Invalid(_) => StatusCode::BAD_REQUEST,
             HerderError::Forbidden(_) => StatusCode::FORBIDDEN,
+            HerderError::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
             HerderError::Timeout | HerderError::Store(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::Answer(status, error.to_string())

@@ -25,6 +25,10 @@ pub(crate) fn store_budget(settings: &HttpSettings) -> StoredState {
     StoredState::new("registry", Budget::Schemas, "schemas", settings)
 }
 
+fn share_bytes() -> Option<usize> {
+    Memory::of_process().bytes(Budget::Schemas)
+}
+
 pub(crate) fn estimate(_path: &str, body: &[u8]) -> (Tier, usize) {
     (Tier::Low, Shape::of(body).tree_with_strings())
 }
@@ -33,16 +37,20 @@ impl Call<'_> {
     /// Rejects records that would grow the store beyond its budget.
     pub(super) fn admit_records(self, records: &[Record]) -> Result<(), Refusal> {
         let (used, budget) = (self.store.bytes, &self.policy.budget);
+        let account = budget.account();
+        // A shortage of the pool may pass, but a setting's maximum stays.
+        let code = if account.max().is_some() { Code::NotPermitted } else { Code::Busy };
+        let ceiling = || account.max().or_else(|| account.ceiling().max(share_bytes()));
         if let Some(bytes) = self.store.grown_contexts_bytes(records)
-            && budget.account().ceiling().is_some_and(|most| bytes > most / CONTEXTS_FRACTION)
+            && ceiling().is_some_and(|most| bytes > most / CONTEXTS_FRACTION)
         {
-            budget.account().refuse();
-            return Err(Code::NotPermitted.because(format_args!(
+            account.refuse();
+            return Err(code.because(format_args!(
                 "The contexts would need more than 1/{CONTEXTS_FRACTION} of the schemas' memory. Use an existing context, or raise max.state.memory.size or the memory limit."
             )));
         }
         budget.admit(used, used + self.store.growth(records)).map_err(|shortage| {
-            Code::NotPermitted.because(format_args!(
+            code.because(format_args!(
                 "{shortage} Delete subjects permanently, or raise that limit."
             ))
         })

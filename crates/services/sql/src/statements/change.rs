@@ -236,9 +236,14 @@ fn check_budget(shared: &Shared, before: &Content, after: &Catalog, changes: &[C
     let used = budgets.catalog_bytes(&before.catalog, before.records_bytes(&[]));
     let wanted = budgets.catalog_bytes(after, before.records_bytes(changes));
     budgets.catalog.admit(used, wanted).map_err(|shortage| {
-        Refusal::bad_statement(format_args!(
+        let text = format!(
             "the catalog cannot grow. {shortage} Drop some streams, tables, types or queries, or raise that limit"
-        ))
+        );
+        // A shortage of the pool may pass, but a setting's maximum stays.
+        match budgets.catalog.account().max() {
+            Some(_) => Refusal::bad_statement(text),
+            None => Refusal::new(42900, text),
+        }
     })
 }
 

@@ -1,7 +1,7 @@
 //! The budget of the store.
 
 use super::*;
-use headwater_settings::{Budget, Pool};
+use headwater_settings::{Budget, Memory, Pool, Servers};
 
 pub(super) fn budget(max_bytes: Option<usize>) -> StoredState {
     let account = Pool::of_process().account(Budget::Schemas);
@@ -42,6 +42,16 @@ fn a_registry_above_its_budget_rejects_only_growth_and_deletions_free_all_bytes(
     let mut empty = Rig::new();
     empty.append(r#"{"keytype":"CONTEXT","context":"."}"#, Some("{}")).unwrap();
     assert_eq!(rig.store.bytes, empty.store.bytes);
+}
+
+#[test]
+fn a_shortage_of_the_pool_is_retriable() {
+    let (mut rig, pool) = (Rig::new(), Pool::new(Memory::new(256 << 20, Servers::Both)));
+    rig.policy.budget = StoredState::of(pool.account(Budget::Schemas));
+    let other_registry = pool.account(Budget::Schemas).charge(256 << 20);
+    assert_eq!(rig.call("POST /subjects/a/versions", avro(&["x"])).unwrap_err().0, 503);
+    drop(other_registry);
+    rig.call("POST /subjects/a/versions", avro(&["x"])).unwrap();
 }
 
 #[test]
