@@ -92,6 +92,20 @@ impl Groups {
         group + self.shares.get(id).map_or(0, |group| group.memory_bytes(id))
     }
 
+    /// The estimated memory of the members that a request would describe.
+    pub fn described_bytes(&self, api: &Api) -> usize {
+        let ids = match api {
+            Api::DescribeGroups(it) => &it.groups,
+            Api::ConsumerGroupDescribe(it) => &it.group_ids,
+            Api::StreamsGroupDescribe(it) => &it.group_ids,
+            Api::ShareGroupDescribe(ids) => ids,
+            _ => return 0,
+        };
+        let offsets =
+            |id: &Str| self.groups.get(id).map_or(0, |group| group.offsets.memory_bytes());
+        ids.iter().map(|id| self.group_bytes(id) - offsets(id)).sum()
+    }
+
     /// The group of a request that may add memory, and the estimated bytes. The assignment that the coordinator
     /// computes for a member is not included.
     pub fn growth<'r>(

@@ -13,9 +13,14 @@ use std::collections::BTreeMap;
 
 /// A holder's name is cut after this many characters.
 const NAME_CHARS_MAX: usize = 100;
+/// A response that copies state may always have this fraction of the memory limit, so that a full pool can be examined.
+const RESPONSE_DIVISOR: usize = 16;
+/// The memory of a listed group or transactional id without its texts.
+pub(crate) const LISTED_BYTES: usize = 24;
 
 pub(crate) struct MemorySubsystem {
     pool: Pool,
+    responses: Account,
     replicas: Account,
     hosted_replicas: Mutex<Charge>,
 }
@@ -26,7 +31,18 @@ impl MemorySubsystem {
         let max_bytes = settings.max_replicas_set;
         let max_bytes = max_bytes.map(|count| count.saturating_mul(BrokerConfig::REPLICA_BYTES));
         replicas.set_max(max_bytes, "max.replicas");
-        Self { hosted_replicas: replicas.charge(0).into(), replicas, pool }
+        let responses = pool.account(Budget::Response);
+        Self { hosted_replicas: replicas.charge(0).into(), replicas, responses, pool }
+    }
+
+    /// Whether there is room to encode a response of `bytes`. State can fill the pool, and a response would copy it.
+    pub fn admits_response(&self, view: &View, bytes: usize) -> bool {
+        let Some(limit) = view.settings.memory.limit() else { return true };
+        let fits = bytes <= limit / RESPONSE_DIVISOR || self.responses.has_room(bytes);
+        if !fits {
+            self.responses.refuse();
+        }
+        fits
     }
 
     /// Brings the counts up to date, and reports the refusals.

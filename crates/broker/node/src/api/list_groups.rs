@@ -3,6 +3,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::groups::{response_of, send_to_shards};
+use crate::memory::LISTED_BYTES;
 use headwater_group::{Api, Response};
 use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use headwater_types::ErrorCode;
@@ -37,6 +38,12 @@ fn merge_responses(call: &Call<'_>, responses: Vec<Response>) -> ListGroupsRespo
         all.groups.retain(|group| {
             call.would_allow(Operation::Describe, Resource::Group(&group.group_id))
         });
+    }
+    let sizes =
+        all.groups.iter().map(|one| LISTED_BYTES + one.group_id.len() + one.protocol_type.len());
+    if !call.node.memory.admits_response(&call.view, sizes.sum()) {
+        let error_code = ErrorCode::CoordinatorLoadInProgress.code();
+        return ListGroupsResponse { error_code, ..ListGroupsResponse::default() };
     }
     all
 }

@@ -4,6 +4,7 @@ use super::support::RESPONSE_ITEMS_MAX;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::coordinators::{TRANSACTIONS_TOPIC, partition_in};
+use crate::memory::LISTED_BYTES;
 use crate::transactions::send_to_shards;
 use headwater_protocol::messages::describe_transactions::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData,
@@ -65,6 +66,11 @@ pub(super) fn list(
                     ..Default::default()
                 }
             }));
+        }
+        let sizes =
+            answer.transaction_states.iter().map(|one| LISTED_BYTES + one.transactional_id.len());
+        if !call.node.memory.admits_response(&call.view, sizes.sum()) {
+            return refuse(ErrorCode::CoordinatorLoadInProgress);
         }
         HandlerResult::Now(answer)
     })

@@ -154,6 +154,21 @@ pub(crate) fn send_in_transaction<T: 'static>(
     })
 }
 
+/// Whether the memory has room for the members that the requests describe.
+fn descriptions_fit(call: &Call<'_>, requests: &BTreeMap<i32, Api>) -> bool {
+    if call.view.settings.memory.limit().is_none() {
+        return true;
+    }
+    let mut bytes = 0;
+    for (partition, api) in requests {
+        if let Ok(hosted) = call.node.groups.coordinator.hosted(*partition) {
+            hosted.with_machine(|groups| bytes += groups.described_bytes(api));
+        }
+    }
+    // The estimate counts each text twice.
+    call.node.memory.admits_response(&call.view, bytes / 2)
+}
+
 fn dispatch<T: 'static>(
     call: &mut Call<'_>,
     deadline_ms: Option<u64>,
@@ -168,6 +183,7 @@ fn dispatch<T: 'static>(
     }
     let Some(ticket) = call.ticket() else { return HandlerResult::Close };
     let mut waiting = AwaitGroups { responses: BTreeMap::new(), outstanding: 0, finish: None };
+    let fits = descriptions_fit(call, &requests);
     for (partition, api) in requests {
         let caller = Caller {
             client_id: call.context.client_id.clone().unwrap_or(Str::from_static("")),
@@ -176,6 +192,7 @@ fn dispatch<T: 'static>(
             fresh_id: call.node.groups.member_ids.fresh(),
         };
         let response = match call.node.groups.coordinator.hosted(partition) {
+            Ok(_) if !fits => Some(api.refuse(ErrorCode::CoordinatorLoadInProgress)),
             Ok(hosted) => hosted.handle_request(call, ticket, Request { caller, api }, transaction),
             Err(error) => Some(api.refuse(error)),
         };

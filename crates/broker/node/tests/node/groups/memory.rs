@@ -5,6 +5,7 @@ use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_node::NodeEvent;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_protocol::messages::list_groups::ListGroupsRequest;
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use headwater_settings::Budget;
 
@@ -218,11 +219,28 @@ fn groups_borrow_from_the_pool_and_a_shortage_is_retriable() {
         Some(ErrorCode::CoordinatorLoadInProgress)
     );
     let share = broker.node.memory().memory().bytes(Budget::Groups).expect("a limit");
-    assert!((4 * share..8 * share).contains(&usage(&broker, "groups").0));
+    assert!((3 * share..8 * share).contains(&usage(&broker, "groups").0));
     broker.advance_time(60_000);
     broker.tick();
     assert_eq!(commit_as(&mut broker, "a", &long(1_000)), ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(commit_as(&mut broker, "b", "other"), ErrorCode::None);
+}
+
+#[test]
+fn a_list_that_would_copy_a_full_pool_is_refused() {
+    let mut settings = AT_ONCE.to_vec();
+    settings.extend([("memory.limit.bytes", "67108864"), ("group.coordinator.memory.bytes", "-1")]);
+    let mut broker = coordinator_with(Options { settings, ..Options::default() });
+    let codes = [0..100, 100..200].map(|numbers| {
+        for number in numbers {
+            assert_eq!(
+                commit_as(&mut broker, "a", &format!("{number}{}", "n".repeat(30_000))),
+                ErrorCode::None
+            );
+        }
+        code(broker.request(3, &ListGroupsRequest::default()).error_code)
+    });
+    assert_eq!(codes, [ErrorCode::None, ErrorCode::CoordinatorLoadInProgress]);
 }
 
 #[test]
