@@ -80,7 +80,7 @@
 //! Kafka before 2.0 left segments whose offsets are too far apart for an index. Compaction splits them.
 //!
 //! Logs from early builds of 0.1.0 may hold batches whose header names no largest timestamp. Time indexes skip such
-//! batches, so retention, lookups and the expiry of producers use the first record's timestamp
+//! batches, so retention and lookups use the first record's timestamp
 //! (`ParsedHeader::unindexed_timestamp`).
 
 #![warn(missing_docs)]

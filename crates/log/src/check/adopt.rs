@@ -3,12 +3,13 @@
 
 use super::log_dir::{CheckpointedState, check_log_dir, parse_dir_name};
 use super::repair::{copy, sync_all};
-use crate::disk::{Disk, DiskError, DiskTask, OpenMode, read_whole};
+use crate::disk::{DirEntry, Disk, DiskError, DiskFile, DiskTask, OpenMode, read_whole};
 use crate::log::FileName;
 use crate::log::parts::METADATA;
 use crate::log_dir::parse_partition_metadata;
 use crate::log_dir::parts::METADATA_TOPIC;
 use headwater_types::{PartitionIndex, TopicId};
+use rustix::fs::{Timespec, Timestamps, futimens};
 use std::path::{Path, PathBuf};
 
 /// A partition directory that may be adopted, that is, imported into a broker's log directory.
@@ -133,9 +134,19 @@ pub fn copy_partition(
         let source = disk.open(&from.join(&entry.name), OpenMode::Read)?;
         let target = disk.open(&to.join(&entry.name), OpenMode::Truncate)?;
         copy(&*source, 0, source.length()?, &*target, &mut 0)?;
+        keep_time(&*target, &entry);
         progress(entry.length);
     }
     sync_all(disk, to)
+}
+
+/// Gives a copy the modification time of its `original`. Retention counts from it if the log has no arrival times, so
+/// after a failure the segment only stays longer.
+pub fn keep_time(copy: &dyn DiskFile, original: &DirEntry) {
+    if let (Some(fd), Some(ms)) = (copy.fd(), original.modified_ms) {
+        let time = Timespec { tv_sec: ms / 1_000, tv_nsec: ms % 1_000 * 1_000_000 };
+        let _ = futimens(fd, &Timestamps { last_access: time, last_modification: time });
+    }
 }
 
 #[cfg(test)]

@@ -19,7 +19,9 @@ mod rebuild;
 mod repair;
 mod walk;
 
-pub use adopt::{Source, SourcePartition, copy_partition, find_sources, remove_topic_id};
+pub use adopt::{
+    Source, SourcePartition, copy_partition, find_sources, keep_time, remove_topic_id,
+};
 pub use finding::{Finding, Meaning, OffsetRange, Severity};
 pub use journal::{JournalReport, check_journal, find_damaged_files};
 pub use log_dir::{

@@ -5,6 +5,9 @@ use crate::local::{LocalSegment, LocalState, Retention};
 use crate::manifest::{EpochStart, Manifest, Segment, SegmentName, epoch_at};
 use headwater_types::{EndOffset, Offset};
 
+/// An arrival that is further in the future than this was dated by a wrong clock.
+const ARRIVAL_AHEAD_MS_MAX: i64 = 300_000;
+
 /// Whether the local log is empty although the partition has uploaded segments. The log has then lost or never had
 /// those records.
 pub(crate) fn is_blank(local: &LocalState) -> bool {
@@ -131,6 +134,21 @@ pub(crate) fn retained_start(
     // Those records are older than the next segment, and no consumer could read past them.
     let next = manifest.segments.iter().find(|one| one.end > end);
     Some(end.next().max(next.map_or(local.start, |one| one.base)))
+}
+
+/// The manifest without the arrivals that a clock has stamped while it was ahead, because they would stop retention.
+/// `None` if it has none.
+pub(crate) fn without_future_arrivals(manifest: &Manifest, local: &LocalState) -> Option<Manifest> {
+    let limit_ms = local.trusted_now_ms?.saturating_add(ARRIVAL_AHEAD_MS_MAX);
+    let latest_ms = |one: &Segment| limit_ms.max(one.max_timestamp);
+    if manifest.segments.iter().all(|one| one.newest_ms <= latest_ms(one)) {
+        return None;
+    }
+    let mut lowered = manifest.clone();
+    for one in &mut lowered.segments {
+        one.newest_ms = one.newest_ms.min(latest_ms(one));
+    }
+    Some(lowered)
 }
 
 /// The offset before which the local log may delete everything.

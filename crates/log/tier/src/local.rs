@@ -53,6 +53,8 @@ pub struct LocalState {
     pub retention: Retention,
     /// Whether the total retention counts from the records' timestamps alone, and not from their arrival too.
     pub retention_by_timestamp: bool,
+    /// The current time, once the broker trusts its clock.
+    pub trusted_now_ms: Option<i64>,
     /// The retention limits for the local tier.
     pub local_retention: Retention,
     /// `remote.log.copy.disable`: whether uploads to the remote tier are turned off.

@@ -386,6 +386,9 @@ impl Uploader {
             let next = Manifest { configs, partitions, ..Manifest::clone(&manifest) };
             return self.write(claim, store, next).map(|()| Work::Done);
         }
+        if let Some(next) = decide::without_future_arrivals(&manifest, local) {
+            return self.write(claim, store, next).map(|()| Work::Done);
+        }
         if let Some(start) = decide::retained_start(&manifest, local, now_ms) {
             return self.move_start(claim, store, start, "because of retention");
         }

@@ -108,6 +108,21 @@ fn an_uploaded_backfill_stays_from_its_arrival_unless_the_topic_counts_timestamp
 }
 
 #[test]
+fn an_arrival_in_the_future_is_lowered_once_the_clock_is_trusted() {
+    for (trusted_now_ms, start) in [(None, 0), (Some(1_000), 20)] {
+        let (store, mut leader) = (new_store(), Leader::first(&[10, 20]));
+        leader.log.arrived_ms = Some(1 << 40);
+        leader.settle(&store);
+        (leader.log.local.trusted_now_ms, leader.log.local.retention.ms) =
+            (trusted_now_ms, Some(50));
+        leader.now_ms = 301_050;
+        assert_eq!(leader.settle(&store).start, Offset(0));
+        leader.now_ms = 301_051;
+        assert_eq!(leader.settle(&store).start, Offset(start));
+    }
+}
+
+#[test]
 fn local_retention_keeps_a_backfill_from_its_arrival() {
     let (store, mut leader) = (new_store(), Leader::first(&[10, 20]));
     leader.log.arrived_ms = Some(1_000);

@@ -2,8 +2,8 @@
 
 use super::{Directory, META, METADATA, NO_CONTENT, UNFINISHED, refusal};
 use crate::{Error, Progress};
-use headwater_log::{DirEntry, Disk, DiskFile, DiskTask, OpenMode};
-use rustix::fs::{Timespec, Timestamps, futimens};
+use headwater_log::check::keep_time;
+use headwater_log::{DirEntry, Disk, DiskTask, OpenMode};
 use std::path::Path;
 
 const BUFFER_BYTES: u64 = 1 << 20;
@@ -86,13 +86,5 @@ impl Copier<'_> {
             !is_left_out
         });
         Ok(entries)
-    }
-}
-
-/// Retention uses the time of a segment without timestamps. If this fails, such a segment only stays longer.
-fn keep_time(file: &dyn DiskFile, entry: &DirEntry) {
-    if let (Some(fd), Some(ms)) = (file.fd(), entry.modified_ms) {
-        let time = Timespec { tv_sec: ms / 1_000, tv_nsec: ms % 1_000 * 1_000_000 };
-        let _ = futimens(fd, &Timestamps { last_access: time, last_modification: time });
     }
 }
