@@ -72,8 +72,9 @@ pub(crate) const BORROWING_CONNECTIONS_MAX: usize = Limits::DEFAULT.connections 
 pub(crate) const INPUT_BYTES_MAX: usize = Limits::DEFAULT.head_bytes + SMALL_BODY_BYTES;
 /// The output that an unread streamed response holds.
 pub(crate) const STREAM_BYTES: usize = 128 << 10;
-/// So many unread responses fill the budget for connections, however large they are.
+/// So many unread responses fill the connections' share, if none is longer than the second number times that share.
 pub(crate) const LARGE_RESPONSES_MAX: usize = 4;
+pub(crate) const LARGE_RESPONSE_FACTOR: usize = 2;
 /// A response counts as unread when the socket has taken nothing for this long.
 pub(crate) const STALL_GRACE: Duration = Duration::from_secs(5);
 /// Until then, such responses together may be so many times as long as the budget for connections.

@@ -7,7 +7,7 @@
 
 use crate::limits::{
     BORROWING_CONNECTIONS_MAX, CONNECTION_BYTES, HANDLED_BYTES, INPUT_BYTES_MAX,
-    LARGE_RESPONSES_MAX, SENDING_FACTOR, STALL_GRACE, STREAM_BYTES,
+    LARGE_RESPONSE_FACTOR, LARGE_RESPONSES_MAX, SENDING_FACTOR, STALL_GRACE, STREAM_BYTES,
 };
 use headwater_settings::{Account, Budget, Charge, Holders, Pool};
 use parking_lot::Mutex;
@@ -301,7 +301,10 @@ impl Usage {
         let Some(entry) = &self.0 else { return };
         let length = length.map_or(STREAM_BYTES, |it| usize::try_from(it).unwrap_or(usize::MAX));
         let length = length.min(LENGTH_MAX);
-        let bytes = length.min(entry.waiting.share / LARGE_RESPONSES_MAX);
+        let share = entry.waiting.share;
+        // A longer response copies borrowed state, so it must borrow too.
+        let is_huge = length / LARGE_RESPONSE_FACTOR > share;
+        let bytes = if is_huge { length } else { length.min(share / LARGE_RESPONSES_MAX) };
         self.update(|state| {
             (state.input_bytes, state.response_length, state.response_bytes) = (0, length, bytes);
         });
@@ -354,7 +357,7 @@ mod tests {
 
     #[test]
     fn nothing_closes_while_the_pool_has_room_and_a_response_counts_in_full() {
-        let pool = waiting(40, 1_000);
+        let pool = waiting(300, 1_000);
         let mut all: Vec<_> = (0..50).map(|_| pool.add(ADDRESS, 10)).collect();
         assert_eq!((open(&mut all), pool.account.refusals()), (vec![true; 50], 0));
         assert_eq!(pool.account.usage().holders, [(ADDRESS.to_string(), 500)]);
@@ -404,13 +407,20 @@ mod tests {
     }
 
     #[test]
-    fn a_few_unread_responses_of_any_size_fit() {
-        let pool = waiting(100 * LARGE_RESPONSES_MAX, 0);
-        let mut all: Vec<_> = (0..=LARGE_RESPONSES_MAX).map(|_| pool.add(ADDRESS, 10)).collect();
-        for (usage, _) in &all {
-            usage.note_response(Some(u64::MAX));
-            usage.note_stall();
+    fn a_few_large_unread_responses_fit_but_only_one_huge_one() {
+        let share = 100 * LARGE_RESPONSES_MAX;
+        let large = (share * LARGE_RESPONSE_FACTOR) as u64;
+        for (length, kept) in [(large, LARGE_RESPONSES_MAX), (u64::MAX, 1)] {
+            let pool = waiting(share, 0);
+            let mut all = Vec::new();
+            for _ in 0..=LARGE_RESPONSES_MAX {
+                let (usage, closed) = pool.add(ADDRESS, 0);
+                usage.note_response(Some(length));
+                usage.note_stall();
+                all.push((usage, closed));
+            }
+            let closed = LARGE_RESPONSES_MAX + 1 - kept;
+            assert_eq!(open(&mut all), [vec![false; closed], vec![true; kept]].concat());
         }
-        assert_eq!(open(&mut all), [vec![false], vec![true; LARGE_RESPONSES_MAX]].concat());
     }
 }

@@ -270,7 +270,7 @@ impl Leader {
         if decided.applied != self.shared.store().applied {
             decided = self.shared.decide(request).await;
         }
-        let Decision { records, body } = decided.outcome.map_err(Failure::Refused)?;
+        let Decision { records, body, .. } = decided.outcome.map_err(Failure::Refused)?;
         if records.is_empty() {
             return Ok(body);
         }

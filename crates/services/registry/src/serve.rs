@@ -1,6 +1,7 @@
 //! The way of an HTTP request. Each registry answers reads itself, and brings a change to the leader.
 
-use crate::api::{ROUTES, Request, canonical_path, estimate};
+use crate::api::body::{self, Charged};
+use crate::api::{Decision, ROUTES, Request, canonical_path, estimate};
 use crate::election::Role;
 use crate::error::{Code, Refusal};
 use crate::leader::{Failure, Job};
@@ -59,6 +60,7 @@ impl Handler {
                 move || for_budget.store().bytes,
                 move || for_holders.store().holders(),
             )
+            .with_account(body::account(), Vec::new)
             .ready(move || for_ready.obstacle().map_or(Ok(()), |_| Err(NOT_READY.to_owned())))
             .metrics(move |out| out.push_str(&metrics(&for_metrics).to_string()))
             .errors(|status, message| error_answer(status, status.as_u16(), message))
@@ -121,7 +123,7 @@ impl Handler {
         {
             outcome = self.shared.decide(&request).await.outcome;
         }
-        outcome.map(|decision| success(decision.body))
+        outcome.map(decided_answer)
     }
 
     /// Whether the store now has all changes that were acknowledged.
@@ -146,7 +148,7 @@ impl Handler {
                 Err(refusal) => is_current || refusal.code == Code::Forbidden,
             };
             if is_final {
-                return decided.outcome.map(|decision| success(decision.body));
+                return decided.outcome.map(decided_answer);
             }
             self.shared.check_topic_is_safe()?;
             let unknown = |reason| {
@@ -245,6 +247,13 @@ impl Handler {
             Err(error) => Err(Failure::InDoubt(failed(&error))),
         }
     }
+}
+
+/// A long body keeps its charge until it is sent, or its connection closes.
+fn decided_answer(Decision { body: json, charge, .. }: Decision) -> Response {
+    let Some(_charge) = charge else { return success(json) };
+    let bytes = bytes::Bytes::from_owner(Charged { json, _charge });
+    json_answer(StatusCode::OK, Vec::new()).map(|_| Body::from(bytes))
 }
 
 fn success(body: Vec<u8>) -> Response {

@@ -217,8 +217,10 @@ impl Tenant {
                 (count.max(2) * ASKED_BYTES_MAX / CONNECTIONS_MAX, true)
             }
             Kind::UnreadResponses => {
-                let stream = abandon(&self.registry, "GET /schemas", "").unwrap();
-                self.keep(stream);
+                // The registry refuses a listing for which the pool has no room. A part of it is then long enough.
+                let listing = |request| abandon(&self.registry, request, "");
+                let stream = listing("GET /schemas").or_else(|| listing("GET /schemas?limit=2"));
+                self.keep(stream.unwrap());
                 (ASKED_BYTES_MAX / UNREAD_RESPONSES_MAX, true)
             }
         }

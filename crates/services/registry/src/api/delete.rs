@@ -69,7 +69,7 @@ impl Call<'_> {
         self.writable(&scope)?;
         let known = self.store.contexts().skip(1).find(|known| *known == context);
         let records = known.map(|it| Record::Tombstone(Key::Context(it.to_owned())));
-        Ok(Decision { records: records.into_iter().collect(), body: Vec::new() })
+        Ok(Decision { records: records.into_iter().collect(), body: Vec::new(), charge: None })
     }
 
     /// The records that remove `versions` for good. They are of one context, and in order.

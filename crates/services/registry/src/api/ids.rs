@@ -71,7 +71,7 @@ impl<'a> Call<'a> {
     pub(super) fn text_by_id(self, id: &str) -> Outcome {
         let Found { context, registered, .. } = self.with_id(id)?;
         let body = self.formatted(&context, &registered.schema)?.text.as_bytes().to_vec();
-        Ok(Decision { records: Vec::new(), body })
+        Ok(Decision { records: Vec::new(), body, charge: None })
     }
 
     pub(super) fn subjects_of_id(self, id: &str) -> Outcome {

@@ -3,6 +3,7 @@
 //! The caller sends the answer only after the records are in the topic.
 
 mod access;
+pub(crate) mod body;
 mod candidate;
 mod compatibility;
 mod delete;
@@ -23,6 +24,7 @@ pub use routes::ROUTES;
 use crate::error::{Code, Refusal};
 use crate::store::{Config, Deleted, Guid, Mode, Record, RuleSet, Schema, Store, Subject, Version};
 use headwater_http::StoredState;
+use headwater_settings::Charge;
 use serde::Serialize;
 use std::borrow::Cow;
 
@@ -41,6 +43,8 @@ pub(crate) struct Policy {
 pub(crate) struct Decision {
     pub records: Vec<Record>,
     pub body: Vec<u8>,
+    /// The memory of a long body.
+    pub charge: Option<Charge>,
 }
 
 type Outcome = Result<Decision, Refusal>;
@@ -65,8 +69,8 @@ fn answer(body: impl Serialize) -> Outcome {
 }
 
 fn write(records: Vec<Record>, body: impl Serialize) -> Outcome {
-    let body = serde_json::to_vec(&body).map_err(|error| Code::Store.because(error))?;
-    Ok(Decision { records, body })
+    let (body, charge) = body::to_json(&body)?;
+    Ok(Decision { records, body, charge })
 }
 
 /// A version as answers show it.

@@ -95,7 +95,7 @@ impl<'a> Call<'a> {
     pub(super) fn text_of_version(self, subject: &Subject, version: &str) -> Outcome {
         let (subject, version) = self.in_any_context(subject, version)?;
         let body = self.shown(&subject, version)?.schema.text.as_bytes().to_vec();
-        Ok(Decision { records: Vec::new(), body })
+        Ok(Decision { records: Vec::new(), body, charge: None })
     }
 
     pub(super) fn referenced_by(self, subject: &Subject, version: &str) -> Outcome {

@@ -13,6 +13,8 @@ const ENTRY_BYTES: usize = 160;
 const VERSION_ENTRIES: usize = 6;
 /// A context's name is also a part of its subjects' names.
 const NAME_COPIES: usize = 2;
+/// The list of holders copies so much of each name.
+const HOLDER_CHARS_MAX: usize = 200;
 
 /// The memory of metadata and rules.
 pub(crate) fn contract_cost(contract: &impl Serialize) -> usize {
@@ -43,7 +45,7 @@ impl Store {
     pub(crate) fn holders(&self) -> Holders {
         let weigh = |(subject, versions): (&Subject, &Vec<Version>)| {
             let bytes = versions.iter().map(|it| of_version(subject, &it.registered.schema));
-            (subject.as_str().to_owned(), bytes.sum())
+            (subject.as_str().chars().take(HOLDER_CHARS_MAX).collect(), bytes.sum())
         };
         self.subjects.iter().map(weigh).collect()
     }
