@@ -59,9 +59,8 @@ impl LocalLog for NodeLog<'_> {
             local.configs.insert(TOPIC_ID_CONFIG.to_owned(), topic.id.to_string());
             local.configs.insert(RETENTION_CONFIG.to_owned(), local.retention.to_config());
             local.retention.ms = local.retention.ms.map(|ms| self.extended_ms(ms));
-            let expiry_ms =
-                self.tier.with_node(|shared| shared.node.clock().expiry_ms(self.now, 0));
-            local.trusted_now_ms = (expiry_ms > Some(0)).then_some(self.now.wall_ms);
+            let is_trusted = self.tier.with_node(|shared| shared.node.clock().is_trusted());
+            local.trusted_now_ms = (is_trusted == Some(true)).then_some(self.now.wall_ms);
             // The positions of sinks keep the first cluster's id through any number of restores.
             let origin =
                 image.mirror_topic_by_id(topic.id).filter(|it| it.mirror == RESTORE_ORIGIN);

@@ -4,7 +4,7 @@
 //! run for a whole retention period since the gap, all such stamps have expired in any case, and the gap no longer
 //! matters for that period. Thus a gap delays nothing by more than its size, or by more than one period.
 
-/// Beyond this number, the smallest gap is merged into the next one, which only makes it count for longer.
+/// Beyond this number, a gap is merged into the next one, which only makes it count for longer.
 const GAPS_MAX: usize = 16;
 
 /// The gaps, oldest first.
@@ -76,16 +76,26 @@ impl Gaps {
         if gap.size_ms == 0 {
             return;
         }
+        if self.0.len() >= GAPS_MAX {
+            self.merge_nearest(gap.at_ms);
+        }
         self.0.push(gap);
-        let older = self.0.iter().enumerate().take(GAPS_MAX);
-        if self.0.len() > GAPS_MAX
-            && let Some((index, _)) = older.min_by_key(|(_, gap)| gap.size_ms)
-        {
-            let smallest = self.0.remove(index);
-            if let Some(next) = self.0.get_mut(index) {
-                next.size_ms = next.size_ms.saturating_add(smallest.size_ms);
-                next.is_downtime = false;
-            }
+    }
+
+    /// Merges the gap whose size and distance to the next are smallest for its age. The gaps then thin out with age, and
+    /// each period counts only a fraction too much.
+    fn merge_nearest(&mut self, now_ms: i64) {
+        let pairs = self.0.iter().zip(self.0.iter().skip(1)).enumerate();
+        let nearest = pairs.min_by_key(|(_, (older, newer))| {
+            let distance_ms = u128::from(newer.at_ms.abs_diff(older.at_ms));
+            let age_ms = u128::from(now_ms.abs_diff(older.at_ms)) + 1;
+            distance_ms.saturating_mul(older.size_ms.into()).saturating_mul(1_000) / age_ms / age_ms
+        });
+        let Some((index, _)) = nearest else { return };
+        let older = self.0.remove(index);
+        if let Some(newer) = self.0.get_mut(index) {
+            newer.size_ms = newer.size_ms.saturating_add(older.size_ms);
+            newer.is_downtime = false;
         }
     }
 }
@@ -103,6 +113,21 @@ pub(super) fn signed(ms: u64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn daily_restarts_for_a_year_count_about_as_much_as_without_merging() {
+        let (up_ms, down_ms, mut saved) = (8 * 3_600_000, 16 * 3_600_000, Vec::new());
+        for day in 1..=365 {
+            let gaps = Gaps::restore(&saved, down_ms, 0);
+            for nights in [3, 21, 90] {
+                assert!(
+                    gaps.total_ms(nights * up_ms, up_ms) <= 2 * nights * down_ms,
+                    "{day} {nights}"
+                );
+            }
+            saved = gaps.to_saved(up_ms);
+        }
+    }
 
     #[test]
     fn merged_gaps_never_count_less() {

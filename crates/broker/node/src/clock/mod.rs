@@ -39,8 +39,8 @@ pub struct SteadyClock {
     /// The system's wall time minus its monotonic time, while the steady time follows it. Otherwise [`NOT_FOLLOWING`].
     followed_offset_ms: AtomicI64,
     state: Mutex<Option<State>>,
-    /// Held during a save, so that an older time never replaces a newer one.
-    saving: Mutex<()>,
+    /// The number of the last save. It is locked during a save, so that an older time never replaces a newer one.
+    save_number: Mutex<u64>,
 }
 
 struct State {
@@ -67,7 +67,7 @@ impl Default for SteadyClock {
         Self {
             followed_offset_ms: AtomicI64::new(NOT_FOLLOWING),
             state: Mutex::default(),
-            saving: Mutex::default(),
+            save_number: Mutex::default(),
         }
     }
 }
@@ -103,6 +103,17 @@ impl SteadyClock {
             Some(state) => state.keeper.expiry_ms(now, period_ms),
             None => now.wall_ms,
         }
+    }
+
+    /// Whether the broker has compared its clock since its start, or has found no other to compare it with.
+    pub(crate) fn has_compared(&self) -> bool {
+        self.state.lock().as_ref().is_none_or(|state| state.keeper.has_compared())
+    }
+
+    /// Whether stamps in the future may be lowered to the steady time. Another broker must confirm that time, unless
+    /// there is none, because the others do not know this broker's gaps.
+    pub fn is_trusted(&self) -> bool {
+        self.state.lock().as_ref().is_none_or(|state| state.keeper.is_trusted())
     }
 
     /// How the system clock is wrong, if it is.
@@ -162,13 +173,14 @@ impl SteadyClock {
 
     /// Writes the time of the last tick to each log directory. May block.
     pub(crate) fn save(&self, log_dirs: &[Arc<BrokerLogDir>]) {
-        let _saving = self.saving.lock();
+        let mut number = self.save_number.lock();
         let begun =
             self.update(|state| (state.keeper.begin_save(state.ticked_ms), state.advanced_ms()));
         let Some((mut saved, advanced_ms)) = begun else { return };
         let time_ms = saved.time_ms;
         saved.time_ms = time_ms.saturating_sub(advanced_ms);
-        let is_written = file::write(log_dirs, &saved);
+        *number = number.saturating_add(1);
+        let is_written = file::write(log_dirs, *number, &saved);
         self.update(|state| {
             state.is_save_queued = false;
             if is_written {
@@ -192,7 +204,8 @@ impl Node {
     /// Starts the steady clock from the system's time and the time that the last run has saved. A shell calls this
     /// before any other input. `advanced_ms` tells how far a test has advanced both of the system's clocks.
     pub fn start_clock(&self, system: Now, advanced_ms: Arc<AtomicU64>) -> Arc<SteadyClock> {
-        let mut saved = file::read(self.log_dirs());
+        let (number, mut saved) = file::read(self.log_dirs()).unzip();
+        *self.clock.save_number.lock() = number.unwrap_or(0);
         if let Some(saved) = &mut saved {
             saved.time_ms =
                 saved.time_ms.saturating_add_unsigned(advanced_ms.load(Ordering::Relaxed));

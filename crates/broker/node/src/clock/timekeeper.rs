@@ -20,7 +20,8 @@ use headwater_types::{BrokerId, Now};
 pub(super) const JUMP_MS: u64 = 1_000;
 /// Two brokers' clocks agree if they differ by at most this.
 const AGREEMENT_MS: u64 = 5_000;
-/// If no other broker answers for this long, the broker acts as a single one.
+/// If no other broker answers for this long, the broker acts as a single one. A single one waits as long before it
+/// follows a jump back, because a machine may boot with an old time until NTP sets it.
 const PATIENCE_MS: u64 = 10 * 60_000;
 /// A single broker reports a jump above this size, and for this long.
 const REPORTED_JUMP_MS: u64 = 60_000;
@@ -67,6 +68,10 @@ pub(super) struct Timekeeper {
     standing: Standing,
     /// False until the first comparison of this run. Nothing expires before it.
     has_compared: bool,
+    /// Whether the metadata has no other broker.
+    is_single: bool,
+    /// The time of the start or the last jump, on the monotonic clock.
+    jumped_ms: u64,
     /// The time of the start, the last jump or the last answer, on the monotonic clock.
     silent_since_ms: u64,
     gaps: Gaps,
@@ -90,6 +95,8 @@ impl Timekeeper {
             system_offset_ms: offset_of(system),
             standing: Standing::Unknown,
             has_compared: false,
+            is_single: false,
+            jumped_ms: system.monotonic_ms,
             silent_since_ms: system.monotonic_ms,
             gaps: Gaps::restore(&gaps, steady.wall_ms.abs_diff(time_ms), system.monotonic_ms),
             lagging_offset_ms: None,
@@ -103,9 +110,9 @@ impl Timekeeper {
     pub fn read(&mut self, system: Now) -> Now {
         if offset_of(system).abs_diff(self.system_offset_ms) > JUMP_MS {
             self.system_offset_ms = offset_of(system);
-            self.wanted_offset_ms = None;
+            (self.wanted_offset_ms, self.jumped_ms) = (None, system.monotonic_ms);
             if self.standing == Standing::Alone {
-                self.step_to(self.system_offset_ms, system.monotonic_ms);
+                self.follow_system(system.monotonic_ms);
             } else {
                 (self.standing, self.silent_since_ms) = (Standing::Unknown, system.monotonic_ms);
             }
@@ -124,6 +131,7 @@ impl Timekeeper {
 
     /// Tells whether the cluster has no other broker.
     pub fn set_alone(&mut self, is_alone: bool, now_ms: u64) {
+        self.is_single = is_alone;
         if is_alone {
             self.follow_system(now_ms);
         }
@@ -183,6 +191,18 @@ impl Timekeeper {
         }
     }
 
+    pub fn has_compared(&self) -> bool {
+        self.has_compared
+    }
+
+    pub fn is_trusted(&self) -> bool {
+        match self.standing {
+            Standing::Agreed | Standing::Outvoted | Standing::Split(None) => true,
+            Standing::Alone => self.is_single,
+            Standing::Unknown | Standing::Split(Some(_)) => false,
+        }
+    }
+
     /// Whether the next comparison can wait.
     pub fn is_settled(&self) -> bool {
         matches!(self.standing, Standing::Alone | Standing::Agreed)
@@ -201,13 +221,11 @@ impl Timekeeper {
 
     pub fn skew(&self, now_ms: u64) -> Option<ClockSkew> {
         let own_ms = self.system_offset_ms;
+        let error_ms =
+            own_ms.saturating_sub(self.wanted_offset_ms.unwrap_or(self.steady_offset_ms));
         let (ahead_ms, reference) = match self.standing {
-            Standing::Outvoted => {
-                (own_ms.saturating_sub(self.steady_offset_ms), ClockReference::Cluster)
-            }
-            _ if !agree(own_ms, self.wanted_offset_ms.unwrap_or(self.steady_offset_ms)) => {
-                (own_ms.saturating_sub(self.steady_offset_ms), ClockReference::OwnPast)
-            }
+            Standing::Outvoted => (error_ms, ClockReference::Cluster),
+            _ if error_ms.unsigned_abs() > AGREEMENT_MS => (error_ms, ClockReference::OwnPast),
             Standing::Split(Some((broker, offset_ms))) => {
                 (own_ms.saturating_sub(offset_ms), ClockReference::Broker(broker))
             }
@@ -261,6 +279,11 @@ impl Timekeeper {
 
     fn follow_system(&mut self, now_ms: u64) {
         (self.standing, self.has_compared) = (Standing::Alone, true);
+        let back_ms = self.steady_offset_ms.saturating_sub(self.system_offset_ms);
+        let undone_ms = self.gaps.total_ms(REPORTED_FOR_MS, now_ms).saturating_add(JUMP_MS);
+        if back_ms > signed(undone_ms) && now_ms.saturating_sub(self.jumped_ms) < PATIENCE_MS {
+            return;
+        }
         self.step_to(self.system_offset_ms, now_ms);
         if !self.awaits_save() {
             self.set_lagging(None, now_ms);

@@ -99,6 +99,10 @@ impl Node {
     /// # Errors
     /// A directory could not be removed. The others are still removed.
     pub fn remove_deleted(&self) -> Result<(), HousekeepingError> {
+        // The delay begins at the time of this call, which is not known yet.
+        if !self.clock.has_compared() {
+            return Ok(());
+        }
         let view = self.view();
         let default =
             TopicConfig::resolve(layers(&self.server, &view.image, self.me), &Configs::new());

@@ -227,10 +227,10 @@ impl Partition {
         if self.needs_opening() {
             self.open_blocking(now, out);
         }
-        let is_clock_compared = self.broker.clock.expiry_ms(now, 0) > 0;
+        let is_clock_trusted = self.broker.clock.is_trusted();
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             let high_watermark = serving.high_watermark();
-            if is_clock_compared {
+            if is_clock_trusted {
                 serving.log.lower_future_arrivals(now.wall_ms);
             }
             serving.log.store_arrivals(now.wall_ms);

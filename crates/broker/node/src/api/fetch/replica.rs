@@ -23,7 +23,9 @@ use headwater_protocol::messages::fetch::{
 };
 use headwater_protocol::wire::Str;
 use headwater_replication::{FollowerFetch, FollowerRun, LogPosition};
-use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use headwater_types::{
+    EndOffset, ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex, TopicPartition,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -248,7 +250,14 @@ impl Fetch {
                     if let Some(arrived_ms) = arrived_ms
                         && call.view.image.feature_level(version::FEATURE) >= version::ARRIVALS
                     {
-                        replica_fetch::set_arrival(&mut data, arrived_ms, call.now);
+                        // Leave out this clock's jumps since the arrival, because the follower does not know them.
+                        let age_ms = call.now.wall_ms.abs_diff(arrived_ms);
+                        let wall_ms = call.node.clock.expiry_ms(call.now, age_ms);
+                        replica_fetch::set_arrival(
+                            &mut data,
+                            arrived_ms,
+                            Now { wall_ms, ..call.now },
+                        );
                     }
                     self.add_to_response(id, data);
                 }

@@ -261,6 +261,8 @@ fn a_single_broker_reports_a_jump_until_it_is_corrected_or_old() {
 fn a_single_broker_saves_a_step_back_before_it_stamps_by_it() {
     let mut broker = Broker::single();
     broker.set_error(-MONTH_MS);
+    broker.run(signed(PATIENCE_MS));
+    broker.keeper.set_alone(true, broker.monotonic_ms);
     assert_eq!(broker.steady_error_ms(), 0);
     broker.save();
     assert_eq!(broker.steady_error_ms(), -MONTH_MS);
@@ -271,10 +273,25 @@ fn a_single_broker_saves_a_step_back_before_it_stamps_by_it() {
 }
 
 #[test]
+fn a_boot_with_an_old_time_leaves_out_only_the_downtime() {
+    let mut broker = Broker::single();
+    let stamp_ms = broker.stamp();
+    broker.run(DAY_MS);
+    broker.save();
+    broker.restart(DAY_MS, -MONTH_MS);
+    broker.keeper.set_alone(true, 0);
+    broker.save();
+    broker.run(60_000);
+    broker.set_error(0);
+    assert_eq!((broker.steady_error_ms(), broker.age_ms(stamp_ms, WEEK_MS)), (0, DAY_MS + 60_000));
+}
+
+#[test]
 fn retention_goes_on_beside_older_or_absent_brokers() {
     let mut broker = Broker::new(0);
     let stamp_ms = broker.stamp();
     broker.keeper.compare(&Round { clocks: Vec::new(), has_answer_without_time: true }, 0);
+    assert!(!broker.keeper.is_trusted());
     broker.run(DAY_MS);
     broker.set_error(MONTH_MS);
     assert_eq!(broker.age_ms(stamp_ms, WEEK_MS), DAY_MS);

@@ -4,6 +4,7 @@ mod arrivals;
 mod balancer;
 mod busy;
 mod cleaning;
+mod clock;
 mod closing;
 mod cold;
 mod commit_delay;
