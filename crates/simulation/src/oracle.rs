@@ -38,7 +38,7 @@ pub enum TopicKind {
     Passing,
     /// The topic may lose records: its only copy may be damaged, or discarded in an unclean election.
     Victim,
-    /// The topic takes the broker's retention, which is short.
+    /// The topic takes the broker's retention, and loses records only by their age.
     Expiring,
 }
 

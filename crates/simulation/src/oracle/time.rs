@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 const CLOCK_TOLERANCE: Micros = 5_000 * MS;
 
 const DAY_MS: i64 = 86_400_000;
+const DEFAULT_RETENTION: Micros = 7 * DAY_MS.unsigned_abs() * MS;
 /// How far a partition's timestamps are from the true time: on time, beyond a producer's expiry, beyond the default
 /// retention, or in the future. The last stays valid on a clock that is half an hour behind.
 const SHIFTS_MS: [i64; 8] =
@@ -78,11 +79,8 @@ impl Oracle {
 
     /// Checks that the acknowledged records before `start` have had their retention.
     pub(super) fn check_expired(&mut self, key: Key, start: i64) {
-        let (Some(retention), Some(batches)) =
-            (self.times.retention, self.times.sent_at.get_mut(&key))
-        else {
-            return;
-        };
+        let retention = self.times.retention.unwrap_or(DEFAULT_RETENTION);
+        let Some(batches) = self.times.sent_at.get_mut(&key) else { return };
         if batches.first_key_value().is_none_or(|(base, _)| *base >= start) {
             return;
         }

@@ -93,9 +93,7 @@ impl Plan {
     /// Fits the topics and the clients to [`settings`].
     pub(super) fn with_time(mut self) -> Self {
         self.has_odd_timestamps = true;
-        if self.setting(RETENTION).is_some() {
-            self.admin.topics.push((TopicKind::Expiring, 2));
-        }
+        self.admin.topics.push((TopicKind::Expiring, 2));
         if self.expires_producers() {
             // An expired producer's retry is rightly stored again. Only an open transaction protects it.
             self.producers.iter_mut().for_each(|producer| producer.idempotent = false);
