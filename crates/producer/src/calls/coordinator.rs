@@ -17,6 +17,7 @@ use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
+use headwater_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use headwater_protocol::messages::end_txn::EndTxnRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::txn_offset_commit::{
@@ -272,14 +273,22 @@ impl<B: Brokers> Coordinator<B> {
     }
 
     /// Whether a commit got `PRODUCER_FENCED` only because the coordinator has aborted the transaction (KAFKA-20785).
-    /// The coordinator then takes an abort for a retry, which it does not do once the producer has a successor.
+    /// That abort bumps the epoch once, and a successor bumps it again.
     async fn has_timed_out(&mut self) -> bool {
-        let identity = self.identity;
-        let is_aborted =
-            self.protocol == TransactionProtocol::Second && self.end(false).await.is_ok();
-        // The caller's abort repeats this one.
-        self.identity = identity;
-        is_aborted
+        if self.protocol == TransactionProtocol::First {
+            return false;
+        }
+        let transactional_ids = vec![self.id.clone()];
+        let request = DescribeTransactionsRequest { transactional_ids, ..Default::default() };
+        let described = self.call(None, &request, ANY_VERSION, |response| {
+            response.transaction_states.first().map_or(0, |one| one.error_code)
+        });
+        let Ok(described) = described.await else { return false };
+        described.transaction_states.iter().any(|one| {
+            matches!(&*one.transaction_state, "PrepareAbort" | "CompleteAbort")
+                && one.producer_id == self.identity.id.0
+                && Some(one.producer_epoch) == self.identity.epoch.0.checked_add(1)
+        })
     }
 
     /// Aborts the transaction. None of its batches may be in flight.
