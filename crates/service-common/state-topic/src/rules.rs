@@ -29,6 +29,13 @@ pub async fn fit_to_rules(admin: &AdminClient, name: &str, mut topic: NewTopic) 
             "cleanup.policy" if value != "delete" => break,
             // Try the cluster's default first. A topic's own retention would delete records with old timestamps at once.
             config if topic.configs.contains_key(config) => _ = topic.configs.remove(config),
+            // The cluster's default is not allowed either. With the broker's timestamps, the retention counts from the arrival.
+            "retention.ms" => {
+                topic.configs.insert("retention.ms".to_owned(), value);
+                topic
+                    .configs
+                    .insert("message.timestamp.type".to_owned(), "LogAppendTime".to_owned());
+            }
             config => _ = topic.configs.insert(config.to_owned(), value),
         }
         tracing::warn!(topic = name, %rule, "a rule changes the settings of a new topic");

@@ -38,6 +38,8 @@ const MEASUREMENT_PAUSE_MS: u64 = 100;
 const MEASUREMENT_AGE_MAX_MS: u64 = 1_000;
 /// A tick measures at least this often, in ms, and at once after growth.
 const TICK_MEASUREMENT_MS: u64 = 5_000;
+/// Without a limit, it measures this often.
+const UNLIMITED_MEASUREMENT_MS: u64 = 60_000;
 /// The responses that wait for one partition's commit may take this fraction of the budget, and one more response.
 const DEFERRED_DIVISOR: usize = 64;
 /// The memory of a partition or a listed group in a response, without its texts.
@@ -192,14 +194,23 @@ impl<K: CoordinatorKind> Coordinator<K> {
 
     /// Replaces estimates and old measurements, which would keep other budgets from borrowing.
     pub fn tick_memory(&self, settings: &BrokerConfig, now: Now) {
-        let Some(size) = self.budget_size(settings) else { return };
+        let size = self.budget_size(settings);
         let reserve = &mut *self.budget.reserve.lock();
-        let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < TICK_MEASUREMENT_MS;
-        if reserve.measured_bytes != self.budget.account.used()
-            || !reserve.measured_ms.is_some_and(is_recent)
-        {
-            self.measure(reserve, size, now);
+        let age_ms = reserve.measured_ms.map(|at_ms| now.monotonic_ms.saturating_sub(at_ms));
+        let has_grown = reserve.measured_bytes != self.budget.account.used();
+        let is_due = match (size, age_ms) {
+            (_, None) => true,
+            (Some(_), Some(age_ms)) => has_grown || age_ms >= TICK_MEASUREMENT_MS,
+            (None, Some(age_ms)) => age_ms >= UNLIMITED_MEASUREMENT_MS,
+        };
+        if is_due {
+            self.measure(reserve, size.unwrap_or(0), now);
         }
+    }
+
+    /// The result of the last measurement, without the estimates since.
+    pub fn measured_bytes(&self) -> usize {
+        self.budget.reserve.lock().measured_bytes
     }
 
     /// Measures the state machines now, and returns the holders of their memory.

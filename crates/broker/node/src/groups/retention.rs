@@ -9,6 +9,7 @@ use crate::outbox::Outbox;
 use headwater_group::{AbandonedGroup, Notification};
 use headwater_protocol::extension::monitoring::CommittedRange;
 use headwater_protocol::wire::Str;
+use headwater_settings::Budget;
 use headwater_types::{Now, TopicPartition};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 /// Eviction begins when the groups use this percentage of their budget. A fixed budget's reserve begins there, which
 /// refuses a single principal from about 80 %.
 const EVICT_FROM_PERCENT: usize = 75;
+/// Without a limit, the budget counts as this large. Nothing else ends the offsets of a compacted or drained topic.
+const UNLIMITED_BYTES: usize = 256 << 20;
 /// It frees memory down to this percentage.
 const EVICT_TO_PERCENT: usize = 65;
 /// After a refusal it frees at least this percentage.
@@ -95,14 +98,23 @@ impl State {
     /// Evicts the longest-abandoned groups if the groups grow in a nearly full budget, or if it has refused a request.
     fn evict(&mut self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         let account = node.groups.coordinator.account();
-        let (used_bytes, refusals) = (account.used(), account.refusals());
+        let (used_bytes, refusals) = (node.groups.coordinator.measured_bytes(), account.refusals());
         let has_grown = used_bytes > std::mem::replace(&mut self.used_bytes, used_bytes);
         let has_refused = refusals > std::mem::replace(&mut self.refusals, refusals);
         // A peak of another budget lowers the ceiling too, but harms nobody while the groups do not grow.
         if !has_grown && !has_refused {
             return;
         }
-        let Some(ceiling_bytes) = account.ceiling() else { return };
+        let ceiling_bytes = match (account.ceiling(), account.max()) {
+            (Some(fixed), Some(_)) => fixed,
+            // Offsets that are gone never return, so groups within their own share do not pay for another budget's peak.
+            (Some(current), None) if has_refused => current,
+            (Some(current), None) => {
+                current.max(view.settings.memory.bytes(Budget::Groups).unwrap_or(0))
+            }
+            (None, Some(_)) => return,
+            (None, None) => UNLIMITED_BYTES,
+        };
         let percent = |percent: usize| ceiling_bytes / 100 * percent;
         if !has_refused && used_bytes < percent(EVICT_FROM_PERCENT) {
             return;

@@ -125,7 +125,8 @@ configs! {
     Long "retention.bytes" = "-1", Any, Medium, ClusterWide, Works:
         "Delete the oldest segments beyond this size of a partition; -1 keeps everything.";
     Long "retention.ms" = "604800000", AtLeast(-1), Medium, ClusterWide, Works:
-        "Delete segments whose newest record is older than this; -1 keeps everything.";
+        "Delete segments whose newest record is older than this; -1 keeps everything. A topic's own value counts \
+         from the records' timestamps. The brokers' value also waits this long after their arrival.";
     Int "segment.bytes" = "1073741824", Any, Medium, ClusterWide, Works:
         "Begin a new segment file at this size; not below `log.segment.bytes.min`.";
     Int "segment.index.bytes" = "10485760", AtLeast(4), Medium, ClusterWide, Works:

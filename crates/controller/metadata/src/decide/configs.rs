@@ -122,6 +122,7 @@ fn alter_all(
                 )?;
                 tiers::check_level(out.image(), &planned.configs)?;
                 admission::check_level(out.image(), &planned.configs)?;
+                check_newly_dynamic(out.image(), &planned.configs)?;
                 if resource.kind == ConfigResourceKind::Topic
                     && let Some(topic) = out.image().topic_named(&resource.name)
                 {
@@ -258,6 +259,17 @@ fn changed_value(
         }
     }
     Ok(Some(parts.join(",")))
+}
+
+/// A controller of 0.1.4 refuses each change of a resource that has a config which it takes for static.
+fn check_newly_dynamic(image: &Image, configs: &Configs) -> Result<(), CommandError> {
+    let (name, level) =
+        ("transactional.id.expiration.ms", crate::version::TRANSACTIONAL_ID_DELETION);
+    if configs.contains_key(name) && super::features::is_below(image, level) {
+        let text = format!("{name} can change at run time once headwater.version is {level}.");
+        return Err(CommandError::new(ErrorCode::UnsupportedVersion, text));
+    }
+    Ok(())
 }
 
 /// Checks Headwater's own limits on a resource's configs: their count, and the sizes of their names and values.
