@@ -211,12 +211,12 @@ fn idle_ids_are_deleted_and_their_producers_stay_fenced() {
         let transaction = producer.begin();
         transaction.send(Record::to("t").value("live")).await.unwrap().await.unwrap();
         tokio::task::block_in_place(|| {
-            assert_eq!(run(&broker, "transaction delete --execute", "").0, 2);
+            assert_eq!(run(&broker, "transaction delete --idle 1ms --execute", "").0, 2);
             assert_eq!(statuses("job-1 nobody --execute", 1), json!(["spared"]), "it is young");
             let all = "--prefix job- --idle 1ms";
             assert_eq!(statuses(all, 0), json!(["planned", "planned", "spared"]));
             assert_eq!(statuses(&format!("{all} --execute"), 0), json!(["done", "done", "spared"]));
-            assert_eq!(statuses("--idle 1ms", 0), json!(["spared", "planned"]));
+            assert_eq!(statuses("--all --idle 1ms", 0), json!(["spared", "planned"]));
         });
         transaction.commit().await.unwrap();
     });

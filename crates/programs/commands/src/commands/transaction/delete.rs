@@ -5,6 +5,7 @@ use crate::options::Format;
 use crate::output::{NOT_EXECUTED, Table, conclude};
 use crate::remedies::failures_of;
 use crate::time::{parse_span_ms, span};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use headwater_client::AdminClient;
 use headwater_operations::Status;
@@ -16,18 +17,22 @@ const IDLE_DEFAULT_MS: u64 = 3_600_000;
 
 /// Deletes idle transactional ids.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("selection").required(true).multiple(true)))]
+#[command(group(ArgGroup::new("selection").required(true)))]
 pub struct Delete {
     /// The transactional ids
-    #[arg(value_name = "ID", group = "selection", conflicts_with = "prefix")]
+    #[arg(value_name = "ID", group = "selection")]
     ids: Vec<String>,
 
     /// All ids that begin with this text
-    #[arg(long, value_name = "TEXT", group = "selection")]
+    #[arg(long, value_name = "TEXT", group = "selection", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
 
-    /// Only ids that have been unused for this long, by default 1h; alone, it selects all of them
-    #[arg(long, value_name = "TIME", group = "selection", value_parser = parse_span_ms)]
+    /// All ids
+    #[arg(long, group = "selection")]
+    all: bool,
+
+    /// Only ids that have been unused for this long, by default 1h
+    #[arg(long, value_name = "TIME", value_parser = parse_span_ms)]
     idle: Option<u64>,
 
     /// Delete the ids; without this nothing changes
@@ -37,9 +42,10 @@ pub struct Delete {
 
 impl Delete {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let selection = match self.ids.is_empty() {
-            true => Selection::Prefix(self.prefix.unwrap_or_default()),
-            false => Selection::Named(self.ids.into_iter().collect()),
+        let selection = match self.prefix {
+            Some(prefix) => Selection::Prefix(prefix),
+            None if self.all => Selection::Prefix(String::new()),
+            None => Selection::Named(self.ids.into_iter().collect()),
         };
         let idle_ms = i64::try_from(self.idle.unwrap_or(IDLE_DEFAULT_MS)).unwrap_or(i64::MAX);
         let plan = delete::plan(admin, selection, idle_ms).await?;
