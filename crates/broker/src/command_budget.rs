@@ -8,6 +8,8 @@ use headwater_types::ErrorCode;
 const FREE_BYTES: usize = 1 << 10;
 /// A larger command leaves the budget's reserve to the ordinary ones.
 const ORDINARY_BYTES_MAX: usize = 64 << 10;
+/// A command of up to this size passes if it is alone, even if the pool is short.
+const ASSURED_BYTES_MAX: usize = 1 << 20;
 /// The memory of one encoded byte: the command is held decoded, and encoded on its way.
 const MEMORY_FACTOR: usize = 8;
 
@@ -24,7 +26,6 @@ impl CommandBudget {
         Some(Self { account: pool.account(Budget::Commands), reserve_bytes })
     }
 
-    /// A command of any size passes if it is alone.
     pub fn reserve(&self, command: &Command) -> Result<Charge, CommandError> {
         let length = command.encode().len();
         let bytes = if length < FREE_BYTES { 0 } else { length * MEMORY_FACTOR };
@@ -32,13 +33,10 @@ impl CommandBudget {
         if self.account.has_room(bytes + left_bytes) {
             return Ok(self.account.charge(bytes));
         }
-        if self.account.used() == 0 {
+        if self.account.used() == 0 && length <= ASSURED_BYTES_MAX {
             return Ok(self.account.charge(bytes.min(self.reserve_bytes / 2)));
         }
-        let text = format!(
-            "{} Other large requests wait for the controller; try again.",
-            self.account.refuse()
-        );
+        let text = format!("{} Try again later, or ask for less at a time.", self.account.refuse());
         Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text))
     }
 }
@@ -61,7 +59,8 @@ mod tests {
         let borrowed = [(); 5].map(|()| budget.reserve(&command(1 << 20)).unwrap());
         drop(borrowed);
         let _state = pool.account(Budget::Groups).charge(256 << 20);
-        let huge = budget.reserve(&command(5 << 20)).unwrap();
+        assert!(budget.reserve(&command(5 << 20)).is_err());
+        let huge = budget.reserve(&command(900_000)).unwrap();
         let refused = budget.reserve(&command(100_000)).unwrap_err();
         assert_eq!(refused.code, ErrorCode::ThrottlingQuotaExceeded);
         assert!(budget.reserve(&command(30_000)).is_ok());

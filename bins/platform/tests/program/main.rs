@@ -21,7 +21,8 @@ mod settings;
 mod sql;
 mod support;
 mod tables;
-#[cfg(target_os = "linux")]
+// It measures resident memory, which only jemalloc returns.
+#[cfg(all(target_os = "linux", feature = "jemalloc"))]
 mod tenant;
 mod test_cluster;
 mod validation;

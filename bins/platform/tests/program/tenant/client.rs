@@ -30,7 +30,7 @@ use headwater_client::protocol::wire::{Reader, Records, Writer};
 use headwater_client::{Request, Str};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 pub type Outcome<T = ()> = Result<T, ErrorCode>;
 
@@ -43,6 +43,7 @@ const NOT_READY: [ErrorCode; 6] = [
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::UnknownTopicOrPartition,
 ];
+const SHORTAGE_WAIT: Duration = Duration::from_millis(300);
 
 pub fn check(code: i16) -> Outcome {
     Some(ErrorCode::from_code(code).unwrap()).filter(|_| code != 0).map_or(Ok(()), Err)
@@ -56,6 +57,17 @@ pub fn when_ready<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
             outcome => return outcome,
         }
     }
+}
+
+/// Like `when_ready` for a client that expects a shortage, which has the error of a coordinator that is loading.
+pub fn unless_short<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    let start = Instant::now();
+    when_ready(|| match attempt() {
+        Err(ErrorCode::CoordinatorLoadInProgress) if start.elapsed() > SHORTAGE_WAIT => {
+            Err(ErrorCode::ThrottlingQuotaExceeded)
+        }
+        outcome => outcome,
+    })
 }
 
 /// A batch with one record.
@@ -103,6 +115,12 @@ impl Client {
     pub fn write(&mut self, frame: &[u8]) -> std::io::Result<()> {
         self.stream.write_all(&u32::try_from(frame.len()).unwrap().to_be_bytes())?;
         self.stream.write_all(frame)
+    }
+
+    /// Sends the first `sent` bytes of a frame of `length` bytes.
+    pub fn begin_upload(&mut self, sent: usize, length: u32) {
+        self.stream.write_all(&length.to_be_bytes()).unwrap();
+        self.stream.write_all(&vec![0; sent]).unwrap();
     }
 
     /// Returns `None` if the broker has closed the connection.

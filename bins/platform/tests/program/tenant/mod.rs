@@ -1,16 +1,16 @@
 //! A careless tenant on a node with 256 MiB sends valid requests of every API and service, with large counts, long names
-//! and abandoned sessions. It has permissions for names that begin with `t`.
+//! and abandoned sessions. It has permissions for names that begin with `t`. The module `honest` has its opposite.
 //!
 //! `TENANT_SEEDS=1..20` runs more seeds with more requests. Even ones give the tenant permissions for the cluster too.
 //! `TENANT_ONLY` can be `state`, `apis` or `services`.
 //! The node has the image's allocator settings, or none with `TENANT_ALLOCATOR=default`.
 //!
 //! The test reads the anonymous resident memory, because the code of an unoptimised program takes half of the limit, and
-//! the kernel can evict it. glibc keeps freed pages for reuse, so the end checks the part that is not free.
+//! the kernel can evict it. The end checks that the memory has returned.
 
 mod any_api;
 mod client;
-mod heap;
+mod honest;
 mod requests;
 mod services;
 
@@ -28,15 +28,23 @@ use tempfile::TempDir;
 const LIMIT_MIB: usize = 256;
 /// The rest of the limit is for the code of an optimised program.
 const PEAK_MIB_MAX: usize = LIMIT_MIB - 32;
+/// In each third seed, the other tenant's offsets first bring the node to this size.
+const BALLAST_MIB: usize = 120;
 /// After the cleanup, the node may hold this much more than at its start: the metadata log, caches and buffers.
 const KEPT_MIB_MAX: usize = 12;
 /// Each thread has its own stack and caches, so their number must not depend on the machine's cores.
 const THREADS: usize = 2;
+const SHORT_EXPIRY: [&str; 2] = [
+    "transactional.id.expiration.ms=10000",
+    "transaction.remove.expired.transaction.cleanup.interval.ms=1000",
+];
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 /// The tenant repeats a request until it has asked for this much memory, sent this many, or got this many errors.
 const ASKED_BYTES_MAX: usize = 320 << 20;
 const REQUESTS_MAX: usize = 400;
+/// A request has only one transactional id, so they need more requests to fill the pool.
+const TRANSACTIONAL_IDS_MAX: usize = 6_000;
 const ERRORS_MAX: usize = 3;
 
 /// Meanwhile the other tenant writes and reads on this many connections in turn. None of them may be closed.
@@ -77,7 +85,7 @@ fn a_careless_tenant_stops_neither_the_node_nor_another_tenant() {
 #[expect(clippy::print_stdout, reason = "a failed run shows which steps raised the memory")]
 fn run(seed: u64, is_long: bool) {
     let directory = TempDir::new().unwrap();
-    let mut running = start(&directory);
+    let mut running = start(&directory, LIMIT_MIB, &SHORT_EXPIRY);
     let peak = Peak::watch(running.id());
     // The services create their topics when they start.
     let mut services = services::Tenant::new(&mut running);
@@ -90,10 +98,14 @@ fn run(seed: u64, is_long: bool) {
     }
     let apis = admin.served(any_api::all());
     let mut other = Client::log_in(&listener, "other");
-    other.create_topic("other", 1).unwrap();
+    other.create_topic("other", honest::PARTITIONS).unwrap();
     let mut careless = requests::Tenant::new(&listener);
     apis.iter().for_each(|api| careless.check_small_request(api));
-    let start_mib = heap::allocated_mib(running.id());
+    let start_mib = resident_mib(running.id());
+    // A nearly full pool is the worst case for all that the pool does not count, and makes each step short.
+    if seed.is_multiple_of(3) {
+        honest::commit_until(&mut other, running.id(), BALLAST_MIB);
+    }
     let (working, stopped) = channel::<()>();
     let mut clients: Vec<_> = (0..STEADY_CLIENTS).map(|_| other.again()).collect();
     let steady = std::thread::spawn(move || {
@@ -111,7 +123,8 @@ fn run(seed: u64, is_long: bool) {
             careless.prepare(kind);
         }
         let (mut asked, mut errors) = (0, 0);
-        for _ in 0..REQUESTS_MAX {
+        let is_of_ids = matches!(step, Step::State(requests::Kind::TransactionalIds, _));
+        for _ in 0..if is_of_ids { TRANSACTIONAL_IDS_MAX } else { REQUESTS_MAX } {
             let (bytes, is_accepted) = match step {
                 Step::State(kind, shape) => {
                     let (bytes, outcome) = careless.send(kind, shape);
@@ -146,7 +159,7 @@ fn run(seed: u64, is_long: bool) {
             assert!(count.is_some_and(|count| count != "0"), "seed {seed}: {name}{count:?}");
         }
     }
-    println!("{} MiB are allocated before the cleanup", heap::allocated_mib(running.id()));
+    println!("{} MiB are resident before the cleanup", resident_mib(running.id()));
     careless.clean_up();
     services.clean_up();
     let start = Instant::now();
@@ -160,8 +173,8 @@ fn run(seed: u64, is_long: bool) {
     steady.join().unwrap();
     let start = Instant::now();
     loop {
-        let mib = heap::allocated_mib(running.id());
-        println!("{mib} MiB are allocated, and were {start_mib} at the start");
+        let mib = resident_mib(running.id());
+        println!("{mib} MiB are resident, and were {start_mib} at the start");
         if mib <= start_mib + KEPT_MIB_MAX {
             break;
         }
@@ -176,7 +189,15 @@ fn run(seed: u64, is_long: bool) {
     );
 }
 
-fn start(directory: &TempDir) -> Running {
+/// Raises this process's limit of open files.
+fn allow_all_files() {
+    let files = rustix::process::Resource::Nofile;
+    let limit = rustix::process::getrlimit(files);
+    let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
+    rustix::process::setrlimit(files, raised).unwrap();
+}
+
+fn start(directory: &TempDir, limit_mib: usize, settings: &[&str]) -> Running {
     let options = BROKER.replace("--broker-listen 0", "--registry-listen 0");
     let mut command = program(directory, &options);
     command.env("TOKIO_WORKER_THREADS", THREADS.to_string());
@@ -188,7 +209,7 @@ fn start(directory: &TempDir) -> Running {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                  user_team=\"team\" user_other=\"other\";";
     for setting in [
-        &format!("memory.limit.bytes={}", LIMIT_MIB << 20),
+        &format!("memory.limit.bytes={}", limit_mib << 20),
         &format!("worker.threads={THREADS}"),
         "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
         "sasl.enabled.mechanisms=PLAIN",
@@ -200,11 +221,10 @@ fn start(directory: &TempDir) -> Running {
         "offsets.topic.num.partitions=2",
         "transaction.state.log.num.partitions=2",
         "share.coordinator.state.topic.num.partitions=2",
-        "transactional.id.expiration.ms=10000",
-        "transaction.remove.expired.transaction.cleanup.interval.ms=1000",
     ] {
         command.args(["--set", setting]);
     }
+    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
     for kind in ["consumer", "share", "streams"] {
         for setting in ["min.session.timeout.ms=6000", "session.timeout.ms=10000"] {
             command.args(["--set", &format!("group.{kind}.{setting}")]);

@@ -1,7 +1,7 @@
 //! The requests of the careless tenant. Each makes the node keep something under a new name.
 
 use super::any_api::{Api, Filling};
-use super::client::{Client, Outcome, check, when_ready};
+use super::client::{Client, Outcome, check, unless_short, when_ready};
 use super::{ASKED_BYTES_MAX, Shape};
 use headwater_client::Str;
 use headwater_client::protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
@@ -38,7 +38,7 @@ const REPLICA_BYTES: usize = 2_000;
 /// A broker without a memory limit accepts a batch that decompresses to this size.
 const DECOMPRESSED_BYTES_MAX: usize = 250 << 20;
 const GROUP_RESOURCE: i8 = 32;
-/// The tenant keeps this many connections open, which exceeds their budget.
+/// The tenant keeps this many connections open.
 const ABANDONED_MAX: usize = 2_000;
 /// It sends a request at most this often without reading the response.
 const UNREAD_MAX: usize = 40;
@@ -98,13 +98,7 @@ pub struct Tenant {
 
 impl Tenant {
     pub fn new(broker: &str) -> Tenant {
-        let files = rustix::process::Resource::Nofile;
-        let limit = rustix::process::getrlimit(files);
-        rustix::process::setrlimit(
-            files,
-            rustix::process::Rlimit { current: limit.maximum, ..limit },
-        )
-        .unwrap();
+        super::allow_all_files();
         let mut client = Client::log_in(broker, "team");
         client.find_coordinators();
         let topic_id = client.create_topic_with_id(TOPIC, PARTITIONS).unwrap();
@@ -180,14 +174,14 @@ impl Tenant {
             Kind::ShareSessions => (count * ITEM_BYTES, self.open_share_session(name, count)),
             Kind::ProducerIds => {
                 let (client, partitions) = (&mut self.client, count.min(PARTITIONS));
-                let outcome = when_ready(|| {
+                let outcome = unless_short(|| {
                     let id = client.init_producer(None)?;
                     client.produce(TOPIC, partitions, Some(id), b"v")
                 });
                 (partitions * ITEM_BYTES, outcome)
             }
             Kind::TransactionalIds => {
-                (named(1), when_ready(|| self.client.init_producer(Some(name.clone()))).map(drop))
+                (named(1), unless_short(|| self.client.init_producer(Some(name.clone()))).map(drop))
             }
             Kind::Connections => {
                 let count = count.min(ABANDONED_MAX.saturating_sub(self.abandoned.len()));
@@ -205,8 +199,9 @@ impl Tenant {
                     (self.name(name_bytes.min(4_096)), self.name(name_bytes.min(249)));
                 let partitions = count.min(PARTITIONS);
                 self.groups.push((kind, group.clone(), Str::new()));
-                let outcome =
-                    when_ready(|| self.client.commit(group.clone(), TOPIC, partitions, &metadata));
+                let outcome = unless_short(|| {
+                    self.client.commit(group.clone(), TOPIC, partitions, &metadata)
+                });
                 (partitions * (ITEM_BYTES + metadata.len()), outcome)
             }
             Kind::ClassicMembers
@@ -219,7 +214,7 @@ impl Tenant {
                 let mut texts: Vec<Str> = self.names(in_batch - 1, name_bytes).collect();
                 let is_slow = kind == Kind::ShareMembers && name_bytes > 249;
                 texts.push(if is_slow { NARROW_TOPIC } else { TOPIC }.into());
-                let member = when_ready(|| self.join(kind, name.clone(), texts.clone()));
+                let member = unless_short(|| self.join(kind, name.clone(), texts.clone()));
                 self.groups.push((kind, name, member.clone().unwrap_or_default()));
                 (named(in_batch), member.map(drop))
             }

@@ -9,9 +9,9 @@ use super::{Budget, Memory};
 /// A budget leaves this fraction of the memory that the others have not borrowed, so that a latecomer can borrow too.
 const LEFT_DIVISOR: usize = 8;
 /// Nothing is refused while the process uses less than this percentage of its limit. The rest holds the reserves, the
-/// fixed budgets and the code.
-const ROOMY_PERCENT: usize = 55;
-const ROOMY_EVICTABLE_PERCENT: usize = 60;
+/// fixed budgets, the copies of the requests that are being handled, and the code.
+const ROOMY_PERCENT: usize = 52;
+const ROOMY_EVICTABLE_PERCENT: usize = 55;
 /// Promised memory keeps resident state from at most this percentage of the limit, because most of it is either never
 /// allocated, or resident already.
 const PROMISED_PERCENT_MAX: usize = 25;
@@ -65,7 +65,7 @@ impl Ledger {
                 free = free.saturating_sub(used.saturating_sub(reserve));
             }
             if matches!(row.kind, Kind::Fixed | Kind::Promised) {
-                promised = promised.saturating_add(used);
+                promised = promised.saturating_add(used.saturating_sub(reserve));
             }
         }
         let (used, reserve) = own;
@@ -130,9 +130,9 @@ mod tests {
     #[test]
     fn memory_that_is_promised_counts_although_it_is_not_resident() {
         let mut ledger = Ledger::new(Memory::new(256 << 20, Servers::Broker));
-        ledger.record(Budget::Replicas, 0, 140 << 20);
+        ledger.record(Budget::Replicas, 0, 150 << 20);
         assert_eq!(ledger.room(Budget::Replicas, Some(10 << 20)), 0);
-        assert!(ledger.room(Budget::Groups, Some(10 << 20)) > 60 << 20);
+        assert!(ledger.room(Budget::Groups, Some(10 << 20)) > 55 << 20);
         assert!(ledger.room(Budget::Connections, Some(10 << 20)) > 128 << 20);
     }
 
@@ -141,7 +141,7 @@ mod tests {
         let mut ledger = Ledger::new(Memory::new(256 << 20, Servers::Broker));
         ledger.record(Budget::Groups, 0, 100 << 20);
         ledger.record(Budget::Connections, 0, 40 << 20);
-        assert_eq!(ledger.room(Budget::Groups, Some(142 << 20)), 0);
-        assert!(ledger.room(Budget::Connections, Some(142 << 20)) > 10 << 20);
+        assert_eq!(ledger.room(Budget::Groups, Some(134 << 20)), 0);
+        assert!(ledger.room(Budget::Connections, Some(134 << 20)) > 6 << 20);
     }
 }
