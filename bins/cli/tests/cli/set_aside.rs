@@ -286,7 +286,8 @@ fn the_records_of_a_cluster_that_had_taken_the_store_are_read_from_there() {
 
     owner.restart();
     let cli = Cli::of(&owner);
-    cli.ok("tier resume --take-over --force --execute");
+    // The restore has given the topic an unlimited retention.
+    cli.ok("tier resume --take-over --force --accept-losses --execute");
     cli.until("set-aside list", |code, out| code == 0 && out.contains("store:topics/t/"));
     let [item] = &cli.items()[..] else { panic!("{:?}", cli.items()) };
     assert_eq!(summary(item), json!(["t", "truncated", 1, 3]));
