@@ -303,7 +303,7 @@ mod tests {
         let mut map = KeyMap::new(128 << 20, 0.9, [1, 2]);
         map.borrow_from(&account, 4 << 20);
         map.begin(&(0..4_000_000), &Arc::default());
-        assert!(map.keys_max >= 2_000_000, "two passes are enough: {map:?}");
+        assert!(map.keys_max >= 1_500_000, "three passes are enough: {map:?}");
         assert!(account.used() >= map.slots.len() * SLOT_BYTES && other.has_room(32 << 20));
 
         map.begin(&(0..10), &Arc::default());

@@ -252,10 +252,10 @@ fn new_replicas_wait_while_other_state_fills_the_pool() {
         let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
         broker.node.admit_replicas(&command).map_err(|error| error.code)
     };
-    assert_eq!(admit("t", 8_000), Ok(()));
+    assert_eq!(admit("t", 7_000), Ok(()));
     let _state = broker.node.memory().account(Budget::Groups).charge(200 << 20);
-    assert_eq!(admit("t", 8_000), Err(ErrorCode::ThrottlingQuotaExceeded));
-    assert_eq!([admit("t", 1_000), admit("__consumer_offsets", 8_000)], [Ok(()); 2]);
+    assert_eq!(admit("t", 7_000), Err(ErrorCode::ThrottlingQuotaExceeded));
+    assert_eq!([admit("t", 1_000), admit("__consumer_offsets", 7_000)], [Ok(()); 2]);
 }
 
 #[test]
