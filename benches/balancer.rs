@@ -53,6 +53,7 @@ fn cluster(topics: i32, filled: i32, dead: Option<i32>) -> Cluster {
             id: Uuid(i128::from(number).to_be_bytes()),
             is_internal: false,
             is_tiered: false,
+            growth_steps: Vec::new(),
             retention: None,
             partitions: (0..PARTITIONS / topics).map(partition).collect(),
         }
