@@ -1,4 +1,4 @@
-//! Shows what each broker's process uses its memory for. [`findings`] judges the same reports for health.
+//! Shows what each broker's process uses its memory for. `findings` judges the same reports for health.
 
 pub(super) mod findings;
 
