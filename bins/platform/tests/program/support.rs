@@ -97,7 +97,7 @@ impl Running {
         self.after("sql       listens on  http://")
     }
 
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", feature = "jemalloc"))]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
