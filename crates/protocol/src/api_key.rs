@@ -5,7 +5,7 @@ macro_rules! api_keys {
     ($($key:ident = $number:literal, $versions:expr, $flexible:expr;)*) => {
         /// An API of Kafka's broker listener, by the number that requests carry.
         ///
-        /// The list and its versions are those of Apache Kafka 4.3.1. The keys from 20000 on are Headwater's own.
+        /// The list and its versions are those of Apache Kafka 4.4.0. The keys from 20000 on are Headwater's own.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         #[non_exhaustive]

@@ -5,7 +5,7 @@ macro_rules! error_codes {
     ($($variant:ident = $code:literal, $name:literal, $retry:ident, $doc:literal;)*) => {
         /// One of Kafka's error codes, as they travel in responses.
         ///
-        /// The list is that of Apache Kafka 4.3.1 (`org.apache.kafka.common.protocol.Errors`).
+        /// The list is that of Apache Kafka 4.4.0 (`org.apache.kafka.common.protocol.Errors`).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         #[non_exhaustive]
@@ -192,6 +192,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", Never, "KIP-1071";
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", Never, "KIP-1071";
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", Retriable, "Too many share sessions";
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", Never, "See the group's message";
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", Never, "KIP-1331";
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", Never, "Unknown controller";
 }
 
 impl ErrorCode {
@@ -221,9 +224,9 @@ mod tests {
         for &code in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_code(code.code()), Some(code));
         }
-        assert_eq!(ErrorCode::from_code(134), None);
+        assert_eq!(ErrorCode::from_code(137), None);
         assert_eq!(ErrorCode::from_code(-2), None);
-        assert_eq!(ErrorCode::ALL.len(), 135);
+        assert_eq!(ErrorCode::ALL.len(), 138);
     }
 
     #[test]

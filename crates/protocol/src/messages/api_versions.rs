@@ -4,18 +4,34 @@
 use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
-message!(ApiVersionsRequest, 0..=4, Some(3), ApiVersions => ApiVersionsResponse { error_code [code] });
-message!(ApiVersionsResponse, 0..=4, Some(3); throttle_time_ms);
+message!(ApiVersionsRequest, 0..=5, Some(3), ApiVersions => ApiVersionsResponse { error_code [code] });
+message!(ApiVersionsResponse, 0..=5, Some(3); throttle_time_ms);
 
-/// Kafka's `ApiVersionsRequest`, versions 0 to 4.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Kafka's `ApiVersionsRequest`, versions 0 to 5.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiVersionsRequest {
-    /// `ClientSoftwareName`, versions 3 to 4.
+    /// `ClientSoftwareName`, versions 3 to 5.
     pub client_software_name: Str,
-    /// `ClientSoftwareVersion`, versions 3 to 4.
+    /// `ClientSoftwareVersion`, versions 3 to 5.
     pub client_software_version: Str,
+    /// `ClusterId`, version 5, may be null.
+    pub cluster_id: Option<Str>,
+    /// `NodeId`, version 5.
+    pub node_id: i32,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Default for ApiVersionsRequest {
+    fn default() -> Self {
+        Self {
+            client_software_name: Str::new(),
+            client_software_version: Str::new(),
+            cluster_id: None,
+            node_id: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
+    }
 }
 
 impl Body for ApiVersionsRequest {
@@ -25,6 +41,8 @@ impl Body for ApiVersionsRequest {
         Ok(Self {
             client_software_name: if v >= 3 { r.string()? } else { Str::new() },
             client_software_version: if v >= 3 { r.string()? } else { Str::new() },
+            cluster_id: if v >= 5 { r.nullable_string()? } else { None },
+            node_id: if v >= 5 { r.i32()? } else { -1 },
             unknown_tagged_fields: r.tagged_fields()?,
         })
     }
@@ -36,26 +54,32 @@ impl Body for ApiVersionsRequest {
         if v >= 3 {
             w.string(&self.client_software_version)?;
         }
+        if v >= 5 {
+            w.nullable_string(self.cluster_id.as_deref())?;
+        }
+        if v >= 5 {
+            w.i32(self.node_id);
+        }
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }
 
-/// Kafka's `ApiVersionsResponse`, versions 0 to 4.
+/// Kafka's `ApiVersionsResponse`, versions 0 to 5.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiVersionsResponse {
     /// `ErrorCode`.
     pub error_code: i16,
     /// `ApiKeys`.
     pub api_keys: Vec<ApiVersion>,
-    /// `ThrottleTimeMs`, versions 1 to 4.
+    /// `ThrottleTimeMs`, versions 1 to 5.
     pub throttle_time_ms: i32,
-    /// `SupportedFeatures`, versions 3 to 4, tag 0.
+    /// `SupportedFeatures`, versions 3 to 5, tag 0.
     pub supported_features: Vec<SupportedFeatureKey>,
-    /// `FinalizedFeaturesEpoch`, versions 3 to 4, tag 1.
+    /// `FinalizedFeaturesEpoch`, versions 3 to 5, tag 1.
     pub finalized_features_epoch: i64,
-    /// `FinalizedFeatures`, versions 3 to 4, tag 2.
+    /// `FinalizedFeatures`, versions 3 to 5, tag 2.
     pub finalized_features: Vec<FinalizedFeatureKey>,
-    /// `ZkMigrationReady`, versions 3 to 4, tag 3.
+    /// `ZkMigrationReady`, versions 3 to 5, tag 3.
     pub zk_migration_ready: bool,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
@@ -131,7 +155,7 @@ impl Body for ApiVersionsResponse {
     }
 }
 
-/// Kafka's `ApiVersion`, versions 0 to 4.
+/// Kafka's `ApiVersion`, versions 0 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiVersion {
     /// `ApiKey`.
@@ -164,7 +188,7 @@ impl Body for ApiVersion {
     }
 }
 
-/// Kafka's `SupportedFeatureKey`, versions 3 to 4.
+/// Kafka's `SupportedFeatureKey`, versions 3 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SupportedFeatureKey {
     /// `Name`.
@@ -197,7 +221,7 @@ impl Body for SupportedFeatureKey {
     }
 }
 
-/// Kafka's `FinalizedFeatureKey`, versions 3 to 4.
+/// Kafka's `FinalizedFeatureKey`, versions 3 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FinalizedFeatureKey {
     /// `Name`.

@@ -4,12 +4,14 @@
 use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
-message!(DeleteGroupsRequest, 0..=2, Some(2), DeleteGroups => DeleteGroupsResponse {
-    results [each groups_names DeletableGroupResult { group_id [it] error_code [code] }]
+message!(DeleteGroupsRequest, 0..=3, Some(2), DeleteGroups => DeleteGroupsResponse {
+    results [each groups_names DeletableGroupResult {
+        group_id [it] error_code [code] error_message [message]
+    }]
 });
-message!(DeleteGroupsResponse, 0..=2, Some(2); throttle_time_ms);
+message!(DeleteGroupsResponse, 0..=3, Some(2); throttle_time_ms);
 
-/// Kafka's `DeleteGroupsRequest`, versions 0 to 2.
+/// Kafka's `DeleteGroupsRequest`, versions 0 to 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteGroupsRequest {
     /// `GroupsNames`.
@@ -34,7 +36,7 @@ impl Body for DeleteGroupsRequest {
     }
 }
 
-/// Kafka's `DeleteGroupsResponse`, versions 0 to 2.
+/// Kafka's `DeleteGroupsResponse`, versions 0 to 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteGroupsResponse {
     /// `ThrottleTimeMs`.
@@ -63,13 +65,15 @@ impl Body for DeleteGroupsResponse {
     }
 }
 
-/// Kafka's `DeletableGroupResult`, versions 0 to 2.
+/// Kafka's `DeletableGroupResult`, versions 0 to 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeletableGroupResult {
     /// `GroupId`.
     pub group_id: Str,
     /// `ErrorCode`.
     pub error_code: i16,
+    /// `ErrorMessage`, version 3, may be null.
+    pub error_message: Option<Str>,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
 }
@@ -81,6 +85,7 @@ impl Body for DeletableGroupResult {
         Ok(Self {
             group_id: r.string()?,
             error_code: r.i16()?,
+            error_message: if v >= 3 { r.nullable_string()? } else { None },
             unknown_tagged_fields: r.tagged_fields()?,
         })
     }
@@ -88,6 +93,9 @@ impl Body for DeletableGroupResult {
     fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
         w.string(&self.group_id)?;
         w.error_code(self.error_code);
+        if v >= 3 {
+            w.nullable_string(self.error_message.as_deref())?;
+        }
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }

@@ -2,22 +2,24 @@
 //! `proto/kafka/streams_group_describe.kafka` instead.
 
 use crate::message::message;
-use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
+use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
-message!(StreamsGroupDescribeRequest, 0..=0, Some(0), StreamsGroupDescribe => StreamsGroupDescribeResponse {
+message!(StreamsGroupDescribeRequest, 0..=1, Some(0), StreamsGroupDescribe => StreamsGroupDescribeResponse {
     groups [each group_ids DescribedGroup {
         error_code [code] error_message [message] group_id [it]
     }]
 });
-message!(StreamsGroupDescribeResponse, 0..=0, Some(0); throttle_time_ms);
+message!(StreamsGroupDescribeResponse, 0..=1, Some(0); throttle_time_ms);
 
-/// Kafka's `StreamsGroupDescribeRequest`, version 0.
+/// Kafka's `StreamsGroupDescribeRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupDescribeRequest {
     /// `GroupIds`.
     pub group_ids: Vec<Str>,
     /// `IncludeAuthorizedOperations`.
     pub include_authorized_operations: bool,
+    /// `IncludeTopologyDescription`, version 1.
+    pub include_topology_description: bool,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
 }
@@ -29,6 +31,7 @@ impl Body for StreamsGroupDescribeRequest {
         Ok(Self {
             group_ids: r.array(1, Reader::string)?,
             include_authorized_operations: r.bool()?,
+            include_topology_description: if v >= 1 { r.bool()? } else { false },
             unknown_tagged_fields: r.tagged_fields()?,
         })
     }
@@ -36,11 +39,16 @@ impl Body for StreamsGroupDescribeRequest {
     fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
         w.array(&self.group_ids, |w, it| w.string(it))?;
         w.bool(self.include_authorized_operations);
+        if v >= 1 {
+            w.bool(self.include_topology_description);
+        } else {
+            absent(!self.include_topology_description, "IncludeTopologyDescription", v)?;
+        }
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }
 
-/// Kafka's `StreamsGroupDescribeResponse`, version 0.
+/// Kafka's `StreamsGroupDescribeResponse`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupDescribeResponse {
     /// `ThrottleTimeMs`.
@@ -69,7 +77,7 @@ impl Body for StreamsGroupDescribeResponse {
     }
 }
 
-/// Kafka's `DescribedGroup`, version 0.
+/// Kafka's `DescribedGroup`, versions 0 to 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedGroup {
     /// `ErrorCode`.
@@ -90,6 +98,12 @@ pub struct DescribedGroup {
     pub members: Vec<Member>,
     /// `AuthorizedOperations`.
     pub authorized_operations: i32,
+    /// `TopologyDescription`, version 1, may be null.
+    pub topology_description: Option<TopologyDescription>,
+    /// `TopologyDescriptionStatus`, version 1.
+    pub topology_description_status: i8,
+    /// `AssignorName`, version 1, may be null.
+    pub assignor_name: Option<Str>,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
 }
@@ -106,6 +120,9 @@ impl Default for DescribedGroup {
             topology: None,
             members: Vec::new(),
             authorized_operations: i32::MIN,
+            topology_description: None,
+            topology_description_status: 0,
+            assignor_name: None,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -125,6 +142,9 @@ impl Body for DescribedGroup {
             topology: r.nullable_struct(v)?,
             members: r.structs(v)?,
             authorized_operations: r.i32()?,
+            topology_description: if v >= 1 { r.nullable_struct(v)? } else { None },
+            topology_description_status: if v >= 1 { r.i8()? } else { 0 },
+            assignor_name: if v >= 1 { r.nullable_string()? } else { None },
             unknown_tagged_fields: r.tagged_fields()?,
         })
     }
@@ -139,11 +159,24 @@ impl Body for DescribedGroup {
         w.nullable_struct(self.topology.as_ref(), v)?;
         w.structs(&self.members, v)?;
         w.i32(self.authorized_operations);
+        if v >= 1 {
+            w.nullable_struct(self.topology_description.as_ref(), v)?;
+        } else {
+            absent(self.topology_description.is_none(), "TopologyDescription", v)?;
+        }
+        if v >= 1 {
+            w.i8(self.topology_description_status);
+        } else {
+            absent(self.topology_description_status == 0, "TopologyDescriptionStatus", v)?;
+        }
+        if v >= 1 {
+            w.nullable_string(self.assignor_name.as_deref())?;
+        }
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }
 
-/// Kafka's `Topology`, version 0.
+/// Kafka's `Topology`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     /// `Epoch`.
@@ -177,7 +210,7 @@ impl Body for Topology {
     }
 }
 
-/// Kafka's `Subtopology`, version 0.
+/// Kafka's `Subtopology`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subtopology {
     /// `SubtopologyId`.
@@ -218,7 +251,7 @@ impl Body for Subtopology {
     }
 }
 
-/// Kafka's `Member`, version 0.
+/// Kafka's `Member`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     /// `MemberId`.
@@ -299,7 +332,7 @@ impl Body for Member {
     }
 }
 
-/// Kafka's `Endpoint`, version 0.
+/// Kafka's `Endpoint`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
     /// `Host`.
@@ -324,7 +357,7 @@ impl Body for Endpoint {
     }
 }
 
-/// Kafka's `TaskOffset`, version 0.
+/// Kafka's `TaskOffset`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskOffset {
     /// `SubtopologyId`.
@@ -357,7 +390,7 @@ impl Body for TaskOffset {
     }
 }
 
-/// Kafka's `Assignment`, version 0.
+/// Kafka's `Assignment`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Assignment {
     /// `ActiveTasks`.
@@ -390,7 +423,7 @@ impl Body for Assignment {
     }
 }
 
-/// Kafka's `TaskIds`, version 0.
+/// Kafka's `TaskIds`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskIds {
     /// `SubtopologyId`.
@@ -419,7 +452,7 @@ impl Body for TaskIds {
     }
 }
 
-/// Kafka's `KeyValue`, version 0.
+/// Kafka's `KeyValue`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
     /// `Key`.
@@ -444,7 +477,7 @@ impl Body for KeyValue {
     }
 }
 
-/// Kafka's `TopicInfo`, version 0.
+/// Kafka's `TopicInfo`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicInfo {
     /// `Name`.
@@ -477,6 +510,138 @@ impl Body for TopicInfo {
         w.i32(self.partitions);
         w.i16(self.replication_factor);
         w.structs(&self.topic_configs, v)?;
+        w.tagged_fields(&self.unknown_tagged_fields)
+    }
+}
+
+/// Kafka's `TopologyDescription`, versions 0 to 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopologyDescription {
+    /// `Subtopologies`.
+    pub subtopologies: Vec<TopologyDescriptionSubtopology>,
+    /// `GlobalStores`.
+    pub global_stores: Vec<TopologyDescriptionGlobalStore>,
+    /// Tagged fields that the schema does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Body for TopologyDescription {
+    const BYTES_MIN: usize = 3;
+
+    fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
+        Ok(Self {
+            subtopologies: r.structs(v)?,
+            global_stores: r.structs(v)?,
+            unknown_tagged_fields: r.tagged_fields()?,
+        })
+    }
+
+    fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        w.structs(&self.subtopologies, v)?;
+        w.structs(&self.global_stores, v)?;
+        w.tagged_fields(&self.unknown_tagged_fields)
+    }
+}
+
+/// Kafka's `TopologyDescriptionSubtopology`, versions 0 to 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopologyDescriptionSubtopology {
+    /// `SubtopologyId`.
+    pub subtopology_id: Str,
+    /// `Nodes`.
+    pub nodes: Vec<TopologyDescriptionNode>,
+    /// Tagged fields that the schema does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Body for TopologyDescriptionSubtopology {
+    const BYTES_MIN: usize = 3;
+
+    fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
+        Ok(Self {
+            subtopology_id: r.string()?,
+            nodes: r.structs(v)?,
+            unknown_tagged_fields: r.tagged_fields()?,
+        })
+    }
+
+    fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        w.string(&self.subtopology_id)?;
+        w.structs(&self.nodes, v)?;
+        w.tagged_fields(&self.unknown_tagged_fields)
+    }
+}
+
+/// Kafka's `TopologyDescriptionGlobalStore`, versions 0 to 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopologyDescriptionGlobalStore {
+    /// `Source`.
+    pub source: TopologyDescriptionNode,
+    /// `Processor`.
+    pub processor: TopologyDescriptionNode,
+    /// Tagged fields that the schema does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Body for TopologyDescriptionGlobalStore {
+    const BYTES_MIN: usize = 15;
+
+    fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
+        Ok(Self {
+            source: TopologyDescriptionNode::read(r, v)?,
+            processor: TopologyDescriptionNode::read(r, v)?,
+            unknown_tagged_fields: r.tagged_fields()?,
+        })
+    }
+
+    fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        self.source.write(w, v)?;
+        self.processor.write(w, v)?;
+        w.tagged_fields(&self.unknown_tagged_fields)
+    }
+}
+
+/// Kafka's `TopologyDescriptionNode`, versions 0 to 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopologyDescriptionNode {
+    /// `Name`.
+    pub name: Str,
+    /// `NodeType`.
+    pub node_type: i8,
+    /// `SourceTopics`.
+    pub source_topics: Vec<Str>,
+    /// `SinkTopic`, may be null.
+    pub sink_topic: Option<Str>,
+    /// `Stores`.
+    pub stores: Vec<Str>,
+    /// `Successors`.
+    pub successors: Vec<Str>,
+    /// Tagged fields that the schema does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Body for TopologyDescriptionNode {
+    const BYTES_MIN: usize = 7;
+
+    fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
+        Ok(Self {
+            name: r.string()?,
+            node_type: r.i8()?,
+            source_topics: r.array(1, Reader::string)?,
+            sink_topic: r.nullable_string()?,
+            stores: r.array(1, Reader::string)?,
+            successors: r.array(1, Reader::string)?,
+            unknown_tagged_fields: r.tagged_fields()?,
+        })
+    }
+
+    fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        w.string(&self.name)?;
+        w.i8(self.node_type);
+        w.array(&self.source_topics, |w, it| w.string(it))?;
+        w.nullable_string(self.sink_topic.as_deref())?;
+        w.array(&self.stores, |w, it| w.string(it))?;
+        w.array(&self.successors, |w, it| w.string(it))?;
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }

@@ -2,13 +2,13 @@
 //! `proto/kafka/streams_group_heartbeat.kafka` instead.
 
 use crate::message::message;
-use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
+use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
-message!(StreamsGroupHeartbeatRequest, 0..=0, Some(0), StreamsGroupHeartbeat => StreamsGroupHeartbeatResponse
+message!(StreamsGroupHeartbeatRequest, 0..=1, Some(0), StreamsGroupHeartbeat => StreamsGroupHeartbeatResponse
     { error_code [code] error_message [message] });
-message!(StreamsGroupHeartbeatResponse, 0..=0, Some(0); throttle_time_ms);
+message!(StreamsGroupHeartbeatResponse, 0..=1, Some(0); throttle_time_ms);
 
-/// Kafka's `StreamsGroupHeartbeatRequest`, version 0.
+/// Kafka's `StreamsGroupHeartbeatRequest`, versions 0 to 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupHeartbeatRequest {
     /// `GroupId`.
@@ -152,7 +152,7 @@ impl Body for StreamsGroupHeartbeatRequest {
     }
 }
 
-/// Kafka's `Topology`, version 0.
+/// Kafka's `Topology`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     /// `Epoch`.
@@ -181,7 +181,7 @@ impl Body for Topology {
     }
 }
 
-/// Kafka's `Subtopology`, version 0.
+/// Kafka's `Subtopology`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subtopology {
     /// `SubtopologyId`.
@@ -230,7 +230,7 @@ impl Body for Subtopology {
     }
 }
 
-/// Kafka's `CopartitionGroup`, version 0.
+/// Kafka's `CopartitionGroup`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopartitionGroup {
     /// `SourceTopics`.
@@ -263,7 +263,7 @@ impl Body for CopartitionGroup {
     }
 }
 
-/// Kafka's `StreamsGroupHeartbeatResponse`, version 0.
+/// Kafka's `StreamsGroupHeartbeatResponse`, versions 0 to 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupHeartbeatResponse {
     /// `ThrottleTimeMs`.
@@ -278,10 +278,12 @@ pub struct StreamsGroupHeartbeatResponse {
     pub member_epoch: i32,
     /// `HeartbeatIntervalMs`.
     pub heartbeat_interval_ms: i32,
-    /// `AcceptableRecoveryLag`.
-    pub acceptable_recovery_lag: i32,
+    /// `AcceptableRecoveryLagLegacy`, version 0.
+    pub acceptable_recovery_lag_legacy: i32,
     /// `TaskOffsetIntervalMs`.
     pub task_offset_interval_ms: i32,
+    /// `AcceptableRecoveryLag`, version 1.
+    pub acceptable_recovery_lag: i64,
     /// `Status`, may be null.
     pub status: Option<Vec<Status>>,
     /// `ActiveTasks`, may be null.
@@ -290,6 +292,8 @@ pub struct StreamsGroupHeartbeatResponse {
     pub standby_tasks: Option<Vec<TaskIds>>,
     /// `WarmupTasks`, may be null.
     pub warmup_tasks: Option<Vec<TaskIds>>,
+    /// `TopologyDescriptionRequired`, version 1.
+    pub topology_description_required: bool,
     /// `EndpointInformationEpoch`.
     pub endpoint_information_epoch: i32,
     /// `PartitionsByUserEndpoint`, may be null.
@@ -307,12 +311,14 @@ impl Default for StreamsGroupHeartbeatResponse {
             member_id: Str::new(),
             member_epoch: 0,
             heartbeat_interval_ms: 0,
-            acceptable_recovery_lag: 0,
+            acceptable_recovery_lag_legacy: 0,
             task_offset_interval_ms: 0,
+            acceptable_recovery_lag: -1,
             status: Some(Vec::new()),
             active_tasks: None,
             standby_tasks: None,
             warmup_tasks: None,
+            topology_description_required: false,
             endpoint_information_epoch: 0,
             partitions_by_user_endpoint: None,
             unknown_tagged_fields: TaggedFields::default(),
@@ -331,12 +337,14 @@ impl Body for StreamsGroupHeartbeatResponse {
             member_id: r.string()?,
             member_epoch: r.i32()?,
             heartbeat_interval_ms: r.i32()?,
-            acceptable_recovery_lag: r.i32()?,
+            acceptable_recovery_lag_legacy: if v <= 0 { r.i32()? } else { 0 },
             task_offset_interval_ms: r.i32()?,
+            acceptable_recovery_lag: if v >= 1 { r.i64()? } else { -1 },
             status: r.nullable_structs(v)?,
             active_tasks: r.nullable_structs(v)?,
             standby_tasks: r.nullable_structs(v)?,
             warmup_tasks: r.nullable_structs(v)?,
+            topology_description_required: if v >= 1 { r.bool()? } else { false },
             endpoint_information_epoch: r.i32()?,
             partitions_by_user_endpoint: r.nullable_structs(v)?,
             unknown_tagged_fields: r.tagged_fields()?,
@@ -350,8 +358,15 @@ impl Body for StreamsGroupHeartbeatResponse {
         w.string(&self.member_id)?;
         w.i32(self.member_epoch);
         w.i32(self.heartbeat_interval_ms);
-        w.i32(self.acceptable_recovery_lag);
+        if v <= 0 {
+            w.i32(self.acceptable_recovery_lag_legacy);
+        } else {
+            absent(self.acceptable_recovery_lag_legacy == 0, "AcceptableRecoveryLagLegacy", v)?;
+        }
         w.i32(self.task_offset_interval_ms);
+        if v >= 1 {
+            w.i64(self.acceptable_recovery_lag);
+        }
         match &self.status {
             Some(it) => {
                 w.structs(it, v)?;
@@ -376,6 +391,11 @@ impl Body for StreamsGroupHeartbeatResponse {
             }
             None => w.null_array()?,
         }
+        if v >= 1 {
+            w.bool(self.topology_description_required);
+        } else {
+            absent(!self.topology_description_required, "TopologyDescriptionRequired", v)?;
+        }
         w.i32(self.endpoint_information_epoch);
         match &self.partitions_by_user_endpoint {
             Some(it) => {
@@ -387,7 +407,7 @@ impl Body for StreamsGroupHeartbeatResponse {
     }
 }
 
-/// Kafka's `EndpointToPartitions`, version 0.
+/// Kafka's `EndpointToPartitions`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EndpointToPartitions {
     /// `UserEndpoint`.
@@ -420,7 +440,7 @@ impl Body for EndpointToPartitions {
     }
 }
 
-/// Kafka's `KeyValue`, version 0.
+/// Kafka's `KeyValue`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
     /// `Key`.
@@ -445,7 +465,7 @@ impl Body for KeyValue {
     }
 }
 
-/// Kafka's `TopicInfo`, version 0.
+/// Kafka's `TopicInfo`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicInfo {
     /// `Name`.
@@ -482,7 +502,7 @@ impl Body for TopicInfo {
     }
 }
 
-/// Kafka's `Endpoint`, version 0.
+/// Kafka's `Endpoint`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
     /// `Host`.
@@ -507,7 +527,7 @@ impl Body for Endpoint {
     }
 }
 
-/// Kafka's `TaskOffset`, version 0.
+/// Kafka's `TaskOffset`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskOffset {
     /// `SubtopologyId`.
@@ -540,7 +560,7 @@ impl Body for TaskOffset {
     }
 }
 
-/// Kafka's `TaskIds`, version 0.
+/// Kafka's `TaskIds`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskIds {
     /// `SubtopologyId`.
@@ -569,7 +589,7 @@ impl Body for TaskIds {
     }
 }
 
-/// Kafka's `Status`, version 0.
+/// Kafka's `Status`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// `StatusCode`.
@@ -598,7 +618,7 @@ impl Body for Status {
     }
 }
 
-/// Kafka's `TopicPartition`, version 0.
+/// Kafka's `TopicPartition`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicPartition {
     /// `Topic`.

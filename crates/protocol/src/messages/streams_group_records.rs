@@ -22,6 +22,10 @@ pub struct StreamsGroupMetadataValue {
     pub validated_topology_epoch: i32,
     /// `LastAssignmentConfigs`, may be null, tag 1.
     pub last_assignment_configs: Option<Vec<KeyValue>>,
+    /// `StoredDescriptionTopologyEpoch`, tag 2.
+    pub stored_description_topology_epoch: i32,
+    /// `FailedDescriptionTopologyEpoch`, tag 3.
+    pub failed_description_topology_epoch: i32,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
 }
@@ -33,6 +37,8 @@ impl Default for StreamsGroupMetadataValue {
             metadata_hash: 0,
             validated_topology_epoch: -1,
             last_assignment_configs: None,
+            stored_description_topology_epoch: -1,
+            failed_description_topology_epoch: -1,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -47,12 +53,16 @@ impl Body for StreamsGroupMetadataValue {
             metadata_hash: r.i64()?,
             validated_topology_epoch: -1,
             last_assignment_configs: None,
+            stored_description_topology_epoch: -1,
+            failed_description_topology_epoch: -1,
             unknown_tagged_fields: TaggedFields::default(),
         };
         it.unknown_tagged_fields = r.tagged_fields_with(|r, tag| {
             match tag {
                 0 => it.validated_topology_epoch = r.i32()?,
                 1 => it.last_assignment_configs = r.nullable_structs(v)?,
+                2 => it.stored_description_topology_epoch = r.i32()?,
+                3 => it.failed_description_topology_epoch = r.i32()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -77,6 +87,14 @@ impl Body for StreamsGroupMetadataValue {
                         }
                         None => w.null_array()?,
                     }
+                    Ok(())
+                }),
+                (2, self.stored_description_topology_epoch != -1, &|w: &mut Writer| {
+                    w.i32(self.stored_description_topology_epoch);
+                    Ok(())
+                }),
+                (3, self.failed_description_topology_epoch != -1, &|w: &mut Writer| {
+                    w.i32(self.failed_description_topology_epoch);
                     Ok(())
                 }),
             ],

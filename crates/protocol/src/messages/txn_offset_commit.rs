@@ -3,11 +3,12 @@
 
 use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
+use headwater_types::Uuid;
 
-message!(TxnOffsetCommitRequest, 0..=5, Some(3), TxnOffsetCommit => TxnOffsetCommitResponse);
-message!(TxnOffsetCommitResponse, 0..=5, Some(3); throttle_time_ms);
+message!(TxnOffsetCommitRequest, 0..=6, Some(3), TxnOffsetCommit => TxnOffsetCommitResponse);
+message!(TxnOffsetCommitResponse, 0..=6, Some(3); throttle_time_ms);
 
-/// Kafka's `TxnOffsetCommitRequest`, versions 0 to 5.
+/// Kafka's `TxnOffsetCommitRequest`, versions 0 to 6.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitRequest {
     /// `TransactionalId`.
@@ -18,11 +19,11 @@ pub struct TxnOffsetCommitRequest {
     pub producer_id: i64,
     /// `ProducerEpoch`.
     pub producer_epoch: i16,
-    /// `GenerationId`, versions 3 to 5.
+    /// `GenerationId`, versions 3 to 6.
     pub generation_id: i32,
-    /// `MemberId`, versions 3 to 5.
+    /// `MemberId`, versions 3 to 6.
     pub member_id: Str,
-    /// `GroupInstanceId`, versions 3 to 5, may be null.
+    /// `GroupInstanceId`, versions 3 to 6, may be null.
     pub group_instance_id: Option<Str>,
     /// `Topics`.
     pub topics: Vec<TxnOffsetCommitRequestTopic>,
@@ -88,11 +89,13 @@ impl Body for TxnOffsetCommitRequest {
     }
 }
 
-/// Kafka's `TxnOffsetCommitRequestTopic`, versions 0 to 5.
+/// Kafka's `TxnOffsetCommitRequestTopic`, versions 0 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitRequestTopic {
-    /// `Name`.
+    /// `Name`, versions 0 to 5.
     pub name: Str,
+    /// `TopicId`, version 6.
+    pub topic_id: Uuid,
     /// `Partitions`.
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
     /// Tagged fields that the schema does not know.
@@ -104,27 +107,33 @@ impl Body for TxnOffsetCommitRequestTopic {
 
     fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
         Ok(Self {
-            name: r.string()?,
+            name: if v <= 5 { r.string()? } else { Str::new() },
+            topic_id: if v >= 6 { r.uuid()? } else { Uuid::ZERO },
             partitions: r.structs(v)?,
             unknown_tagged_fields: r.tagged_fields()?,
         })
     }
 
     fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
-        w.string(&self.name)?;
+        if v <= 5 {
+            w.string(&self.name)?;
+        }
+        if v >= 6 {
+            w.uuid(self.topic_id);
+        }
         w.structs(&self.partitions, v)?;
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }
 
-/// Kafka's `TxnOffsetCommitRequestPartition`, versions 0 to 5.
+/// Kafka's `TxnOffsetCommitRequestPartition`, versions 0 to 6.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitRequestPartition {
     /// `PartitionIndex`.
     pub partition_index: i32,
     /// `CommittedOffset`.
     pub committed_offset: i64,
-    /// `CommittedLeaderEpoch`, versions 2 to 5.
+    /// `CommittedLeaderEpoch`, versions 2 to 6.
     pub committed_leader_epoch: i32,
     /// `CommittedMetadata`, may be null.
     pub committed_metadata: Option<Str>,
@@ -168,7 +177,7 @@ impl Body for TxnOffsetCommitRequestPartition {
     }
 }
 
-/// Kafka's `TxnOffsetCommitResponse`, versions 0 to 5.
+/// Kafka's `TxnOffsetCommitResponse`, versions 0 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitResponse {
     /// `ThrottleTimeMs`.
@@ -197,11 +206,13 @@ impl Body for TxnOffsetCommitResponse {
     }
 }
 
-/// Kafka's `TxnOffsetCommitResponseTopic`, versions 0 to 5.
+/// Kafka's `TxnOffsetCommitResponseTopic`, versions 0 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitResponseTopic {
-    /// `Name`.
+    /// `Name`, versions 0 to 5.
     pub name: Str,
+    /// `TopicId`, version 6.
+    pub topic_id: Uuid,
     /// `Partitions`.
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,
     /// Tagged fields that the schema does not know.
@@ -213,20 +224,26 @@ impl Body for TxnOffsetCommitResponseTopic {
 
     fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
         Ok(Self {
-            name: r.string()?,
+            name: if v <= 5 { r.string()? } else { Str::new() },
+            topic_id: if v >= 6 { r.uuid()? } else { Uuid::ZERO },
             partitions: r.structs(v)?,
             unknown_tagged_fields: r.tagged_fields()?,
         })
     }
 
     fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
-        w.string(&self.name)?;
+        if v <= 5 {
+            w.string(&self.name)?;
+        }
+        if v >= 6 {
+            w.uuid(self.topic_id);
+        }
         w.structs(&self.partitions, v)?;
         w.tagged_fields(&self.unknown_tagged_fields)
     }
 }
 
-/// Kafka's `TxnOffsetCommitResponsePartition`, versions 0 to 5.
+/// Kafka's `TxnOffsetCommitResponsePartition`, versions 0 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitResponsePartition {
     /// `PartitionIndex`.

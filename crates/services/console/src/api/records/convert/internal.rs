@@ -196,7 +196,8 @@ objects! {
         partitions_pending_revocation;
     consumer::CurrentTopicPartitions => topic_id partitions assignment_epochs;
     consumer::ConsumerGroupRegularExpressionValue => topics version timestamp;
-    streams::StreamsGroupMetadataValue => epoch metadata_hash validated_topology_epoch last_assignment_configs;
+    streams::StreamsGroupMetadataValue => epoch metadata_hash validated_topology_epoch last_assignment_configs
+        stored_description_topology_epoch failed_description_topology_epoch;
     streams::StreamsGroupMemberMetadataValue => instance_id rack_id client_id client_host rebalance_timeout_ms
         topology_epoch process_id user_endpoint client_tags;
     streams::Endpoint => host port;
