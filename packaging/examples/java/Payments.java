@@ -1,7 +1,7 @@
 // Writes a record, and reads it in a consumer group. Apache Kafka's client needs no setting for Headwater.
 // Start the demo, fetch the client and its logging API, and run this file:
 //
-//   $ mvn -q dependency:copy -Dartifact=org.apache.kafka:kafka-clients:4.3.1 -DoutputDirectory=libs
+//   $ mvn -q dependency:copy -Dartifact=org.apache.kafka:kafka-clients:4.4.0 -DoutputDirectory=libs
 //   $ mvn -q dependency:copy -Dartifact=org.slf4j:slf4j-api:2.0.18 -DoutputDirectory=libs
 //   $ java -cp 'libs/*' Payments.java localhost:9092
 //   wrote offset 0
