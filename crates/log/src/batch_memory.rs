@@ -114,11 +114,17 @@ impl BatchMemory {
     }
 
     /// As [`Self::hold`], but a batch that was admitted always passes while no other is held. Otherwise the cleaner's own
-    /// key map could keep it from ever finishing.
+    /// key map could keep it from ever finishing. A batch with a record above `record_bytes_max` is never held.
     pub(crate) fn hold_for_cleaner(
         &self,
         batch: &ValidBatch,
+        record_bytes_max: Option<usize>,
     ) -> Result<HeldRecords, DecompressError> {
+        if let Some(max) = record_bytes_max {
+            self.stream(batch, DECOMPRESSED_BYTES_MAX, |limit| {
+                batch.check_record_sizes(limit, max)
+            })?;
+        }
         self.hold_with(batch, DECOMPRESSED_BYTES_MAX, |account, bytes| {
             if self.memory().item_bytes_max().is_none_or(|max| bytes <= max) {
                 let charge = account.charge(bytes);

@@ -1,5 +1,6 @@
 //! The topic settings that a log needs, as plain values.
 
+use crate::batch::{Codec, DECOMPRESSED_BYTES_MAX, ValidBatch};
 use crate::batch_memory::BatchMemory;
 
 /// Which timestamp the records of a topic carry.
@@ -66,6 +67,8 @@ pub struct LogConfig {
     pub flush_ms: u64,
     /// `max.message.bytes`: the maximum size of a record batch.
     pub max_message_bytes: u32,
+    /// `max.decompressed.message.bytes`: the maximum size of a record in a compressed batch.
+    pub max_decompressed_message_bytes: u32,
     /// The source of memory for decompression. The default has no limit.
     pub batch_memory: BatchMemory,
     /// `message.timestamp.type`.
@@ -100,6 +103,17 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
+    /// The limit of each record in `batch`, or `None` if no record can exceed it.
+    #[inline]
+    pub(crate) fn record_bytes_max(&self, batch: &ValidBatch) -> Option<usize> {
+        let bytes = self.max_decompressed_message_bytes as usize;
+        if bytes < DECOMPRESSED_BYTES_MAX && batch.codec() != Codec::None {
+            Some(bytes)
+        } else {
+            None
+        }
+    }
+
     /// The longest time that a segment stays active. The maximum compaction lag caps it, because only closed segments
     /// are compacted.
     pub(crate) fn segment_ms_max(&self) -> i64 {
@@ -127,6 +141,7 @@ impl Default for LogConfig {
             flush_messages: u64::MAX,
             flush_ms: u64::MAX,
             max_message_bytes: 1_048_588,
+            max_decompressed_message_bytes: 2_147_483_639,
             batch_memory: BatchMemory::default(),
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,

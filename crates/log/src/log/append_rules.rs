@@ -122,6 +122,9 @@ impl LogValidator<'_> {
             let problem = String::from("the blocks of its LZ4 frame depend on each other");
             return Err(AppendError::Corrupt { problem });
         }
+        if let Some(bytes_max) = self.config.record_bytes_max(&batch) {
+            self.check_record_sizes(&batch, bytes_max)?;
+        }
         let timestamp_type = self.config.timestamp_type;
         if head.has_log_append_time() {
             // The producer flagged the batch as LogAppendTime. As in Kafka, change that to CreateTime if the topic uses
@@ -161,6 +164,15 @@ impl LogValidator<'_> {
             TimestampType::CreateTime => {}
         }
         Ok(checked)
+    }
+
+    /// Enforces `max.decompressed.message.bytes`. It has a pass of its own, so that other topics pay nothing for it.
+    #[inline(never)]
+    fn check_record_sizes(&self, batch: &ValidBatch, bytes_max: usize) -> Result<(), AppendError> {
+        let loan = self.config.batch_memory.admit(batch, BatchUse::Streamed)?;
+        batch
+            .check_record_sizes(loan.limit_bytes(), bytes_max)
+            .map_err(|error| self.rejection(error))
     }
 
     /// Converts a batch to the topic's codec. Also returns its largest timestamp.
@@ -424,6 +436,7 @@ fn summary_of(records: &[RecordProblem], count: usize) -> String {
 fn corrupt(error: BatchError) -> AppendError {
     match error {
         BatchError::Record { .. }
+        | BatchError::RecordTooLarge { .. }
         | BatchError::RecordsCount { .. }
         | BatchError::RecordOffset { .. } => invalid(error_message(&error)),
         BatchError::Compression { source: CompressionError::NotBuilt(_), .. } => {

@@ -94,6 +94,16 @@ pub enum BatchError {
         /// The cause.
         source: DecodeError,
     },
+    /// A compressed record is larger than allowed. The message is Kafka's.
+    #[error(
+        "Invalid record size: {bytes} exceeds the configured maximum record size of {limit_bytes}."
+    )]
+    RecordTooLarge {
+        /// The record's size after decompression, without its length field.
+        bytes: usize,
+        /// The limit.
+        limit_bytes: usize,
+    },
     /// The number of records differs from the header's count.
     #[error("{found} records where the header says {claimed}")]
     RecordsCount {
@@ -141,6 +151,7 @@ impl BatchError {
             | Self::Producer { .. }
             | Self::Control
             | Self::Record { .. }
+            | Self::RecordTooLarge { .. }
             | Self::RecordsCount { .. }
             | Self::RecordOffset { .. } => ErrorCode::InvalidRecord,
         }

@@ -46,7 +46,7 @@ pub fn verify_token(
     keys.set(jwks).map_err(|error| Refusal::new(&format!("the key set is unusable: {error}")))?;
     let claims = keys.verify(token)?;
     let wanted = ExpectedClaims {
-        issuer: expected.issuer.to_owned(),
+        issuer: Some(expected.issuer.to_owned()),
         audiences: vec![expected.audience.to_owned()],
         subject_claim: "sub".to_owned(),
         clock_skew_ms: expected.clock_skew_ms,
@@ -161,8 +161,9 @@ impl Key {
 /// The claims that a token must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ExpectedClaims {
-    pub issuer: String,
-    /// One of them is enough.
+    /// `None` accepts any issuer.
+    pub issuer: Option<String>,
+    /// One of them is enough. An empty list accepts any audience.
     pub audiences: Vec<String>,
     /// The claim that names the user.
     pub subject_claim: String,
@@ -172,15 +173,23 @@ pub(super) struct ExpectedClaims {
 impl ExpectedClaims {
     pub fn check(&self, claims: &Value, now_ms: i64) -> Result<Session, Refusal> {
         let lacks = |name: &str| Refusal::about("the token lacks the claim", name);
-        let issuer = text(claims, "iss").ok_or_else(|| lacks("iss"))?;
-        if issuer != self.issuer {
-            return Err(Refusal::about("the token is from another issuer:", issuer));
+        if let Some(expected) = &self.issuer {
+            let issuer = text(claims, "iss").ok_or_else(|| lacks("iss"))?;
+            if issuer != expected {
+                return Err(Refusal::about("the token is from another issuer:", issuer));
+            }
         }
-        let audience = claims.get("aud").ok_or_else(|| lacks("aud"))?;
-        let audiences = audience.as_array().map_or(std::slice::from_ref(audience), Vec::as_slice);
-        let audiences: Vec<&str> = audiences.iter().filter_map(Value::as_str).collect();
-        if !self.audiences.iter().any(|expected| audiences.contains(&expected.as_str())) {
-            return Err(Refusal::about("the token is for another audience:", &audiences.join(",")));
+        if !self.audiences.is_empty() {
+            let audience = claims.get("aud").ok_or_else(|| lacks("aud"))?;
+            let audiences =
+                audience.as_array().map_or(std::slice::from_ref(audience), Vec::as_slice);
+            let audiences: Vec<&str> = audiences.iter().filter_map(Value::as_str).collect();
+            if !self.audiences.iter().any(|expected| audiences.contains(&expected.as_str())) {
+                return Err(Refusal::about(
+                    "the token is for another audience:",
+                    &audiences.join(","),
+                ));
+            }
         }
         let user = text(claims, &self.subject_claim).map(str::trim).filter(|user| !user.is_empty());
         let user = user.ok_or_else(|| lacks(&self.subject_claim))?;

@@ -213,13 +213,20 @@ fn jwks_source(lookup: Lookup<'_>) -> Result<JwksSource, SettingsError> {
     })
 }
 
-/// Issuer and audience are required, as from Kafka 4.4 on. A provider signs tokens for other services too.
+/// Issuer and audience are required unless the operator waives them, because a provider signs tokens for other services
+/// too. As in Kafka, a waiver does not switch off a value that is set.
 fn expected_claims(lookup: Lookup<'_>) -> Result<ExpectedClaims, SettingsError> {
     const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
     const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
-    let issuer = lookup(ISSUER).ok_or_else(|| needs(ISSUER, "the claim \"iss\" of your tokens"))?;
-    let audiences = list(lookup, AUDIENCE);
-    if audiences.is_empty() {
+    let is_waived = |claim: &str| {
+        let value = lookup(&format!("sasl.oauthbearer.allow.unverified.{claim}"));
+        value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    };
+    let (issuer, audiences) = (lookup(ISSUER), list(lookup, AUDIENCE));
+    if issuer.is_none() && !is_waived("issuer") {
+        return Err(needs(ISSUER, "the claim \"iss\" of your tokens"));
+    }
+    if audiences.is_empty() && !is_waived("audience") {
         return Err(needs(AUDIENCE, "the claim \"aud\" of your tokens"));
     }
     Ok(ExpectedClaims {

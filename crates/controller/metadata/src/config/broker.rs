@@ -238,6 +238,9 @@ typed_config! {
         group_streams_initial_rebalance_delay_ms: i32 = "group.streams.initial.rebalance.delay.ms";
         group_streams_num_standby_replicas: i32 = "group.streams.num.standby.replicas";
         group_streams_max_size: usize = "group.streams.max.size";
+        group_streams_acceptable_recovery_lag: i64 = "group.streams.acceptable.recovery.lag";
+        group_streams_task_offset_interval_ms: i32 = "group.streams.task.offset.interval.ms";
+        group_streams_rack_aware_assignment_tags: Vec<String> = "group.streams.rack.aware.assignment.tags", list;
         group_share_session_timeout_ms: i32 = "group.share.session.timeout.ms";
         group_share_heartbeat_interval_ms: i32 = "group.share.heartbeat.interval.ms";
         group_share_assignment_interval_ms: i32 = "group.share.assignment.interval.ms";

@@ -1,6 +1,6 @@
 //! Apache Kafka's constraints on broker settings that go beyond a single value.
 //!
-//! At startup, a broker rejects the same settings as Kafka 4.3.1, with Kafka's messages. If none of the settings
+//! At startup, a broker rejects the same settings as Kafka 4.4, with Kafka's messages. If none of the settings
 //! involved has an effect in Headwater, the broker only warns, so that an existing config file keeps working.
 
 use super::lints::LintWarning;
@@ -146,6 +146,10 @@ impl ConstraintChecker<'_> {
         }
         let most = "group.streams.max.standby.replicas";
         self.compare("group.streams.num.standby.replicas", Relation::AtMost, most);
+        let most = "group.streams.max.warmup.replicas";
+        self.compare("group.streams.num.warmup.replicas", Relation::AtMost, most);
+        let least = "group.streams.min.task.offset.interval.ms";
+        self.compare("group.streams.task.offset.interval.ms", Relation::AtLeast, least);
         self.compare("group.share.max.share.sessions", Relation::AtLeast, "group.share.max.size");
         let codec = "offsets.topic.compression.codec";
         if let Some(id) = self.merged.int(codec).filter(|id| !(0..=CODEC_MAX).contains(id)) {

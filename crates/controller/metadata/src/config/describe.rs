@@ -270,7 +270,10 @@ fn synonym(name: &str, value: Option<String>, source: ConfigSource) -> Synonym {
 
 /// Describes all configs of a group, with its `overrides` applied.
 pub fn describe_group(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
-    let specs = ConfigTable::get().groups();
+    let is_set = |name: &str| {
+        overrides.contains_key(name) || layers.set_text(&format!("group.{name}")).is_some()
+    };
+    let specs = ConfigTable::get().groups().filter(|spec| !spec.internal || is_set(spec.name));
     specs.map(|spec| describe_group_config(spec, layers, overrides)).collect()
 }
 
@@ -279,14 +282,21 @@ fn describe_group_config(
     layers: Layers<'_>,
     overrides: &Overrides,
 ) -> DescribedConfig {
-    let broker_name = format!("group.{}", spec.name);
+    let (assignor, only_assignor) = super::groups::STREAMS_ASSIGNOR;
+    let broker_name = match spec.name == assignor {
+        true => "group.streams.assignors".to_owned(),
+        false => format!("group.{}", spec.name),
+    };
     let behind = broker_synonyms(&broker_name, layers);
     let own = overrides.get(spec.name).and_then(|text| spec.parse(text).ok());
     let mut synonyms = Vec::new();
     if let Some(own) = &own {
         synonyms.push(synonym(spec.name, Some(own.to_text()), ConfigSource::Group));
     }
-    let inherited: Option<Value> = layers.value(&broker_name);
+    let inherited = match spec.name == assignor {
+        true => Some(Value::Text(only_assignor.to_owned())),
+        false => layers.value(&broker_name),
+    };
     let default = match spec.name {
         "share.auto.offset.reset" if layers.server.share_groups_start_earliest => Some("earliest"),
         _ => spec.default_text(),

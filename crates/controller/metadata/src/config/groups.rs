@@ -3,7 +3,11 @@
 use super::layers::{Layers, Overrides, as_int, default_value};
 use super::table::ConfigTable;
 use crate::decide::check_topic_name;
-use headwater_settings::config::{ConfigProblem, Value};
+use headwater_settings::config::{ConfigProblem, Value, split_list};
+use std::collections::BTreeSet;
+
+/// The group config that selects an assignor, and the only name that it can have.
+pub(super) const STREAMS_ASSIGNOR: (&str, &str) = ("streams.assignor.name", "sticky");
 
 /// Checks all overrides of a group.
 pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(), ConfigProblem> {
@@ -19,6 +23,7 @@ pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(
         }
     }
     check_dead_letter_topic(overrides)?;
+    check_streams(overrides)?;
     let in_force = |name: &str| {
         let spec = ConfigTable::get().group(name)?;
         let own = overrides.get(name).and_then(|text| spec.parse(text).ok());
@@ -35,6 +40,27 @@ pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(
         }
     }
     Ok(())
+}
+
+fn check_streams(overrides: &Overrides) -> Result<(), ConfigProblem> {
+    let (name, only) = STREAMS_ASSIGNOR;
+    if let Some(other) = overrides.get(name).map(|text| text.trim()).filter(|text| *text != only) {
+        return Err(ConfigProblem::invalid(format!(
+            "{name} '{other}' is not a registered task assignor. Registered assignors are: [{only}]."
+        )));
+    }
+    let name = "streams.rack.aware.assignment.tags";
+    overrides.get(name).map_or(Ok(()), |tags| check_distinct_tags(name, tags))
+}
+
+pub(super) fn check_distinct_tags(name: &str, text: &str) -> Result<(), ConfigProblem> {
+    let tags = split_list(text);
+    match BTreeSet::from_iter(&tags).len() == tags.len() {
+        true => Ok(()),
+        false => {
+            Err(ConfigProblem::invalid(format!("{name} must not contain duplicate tag keys.")))
+        }
+    }
 }
 
 /// Rejects a name that can never be a dead letter topic. Such a name would stall the group, because no dead letter

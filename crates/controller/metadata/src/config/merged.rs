@@ -455,6 +455,9 @@ fn check(spec: &ConfigSpec, setting: &Setting) -> Result<(), ServerConfigError> 
         (TOPIC_RULES, _) => first_invalid(&setting.value).map_or(Ok(()), |(rule, why)| {
             Err(value(ConfigProblem::invalid_value(spec.name, rule, &why)))
         }),
+        ("group.streams.rack.aware.assignment.tags", _) => {
+            super::groups::check_distinct_tags(spec.name, &setting.value).map_err(value)
+        }
         (PER_IP_OVERRIDES, Value::Text(text)) => check_counts(text).map_err(value),
         ("cluster.id", Value::Text(id)) if !id.chars().all(is_cluster_id_char) => {
             let why = "expected only letters, digits, '.', '_' and '-'";

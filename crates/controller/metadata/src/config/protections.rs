@@ -23,6 +23,7 @@ const PROTECTIONS: &[(&str, &str)] = &[
     ("create.topic.policy.class.name", "clients could create topics against the policy"),
     ("alter.config.policy.class.name", "clients could change configs against the policy"),
     ("client.quota.callback.class", "only the quotas of `headwater quota` would apply"),
+    ("group.streams.topology.description.plugin.class", "brokers store no topology descriptions"),
 ];
 
 /// Security settings that select a Java plugin, which Headwater cannot run. Each row has the setting, the values that

@@ -32,7 +32,7 @@ pub(super) use rules::LastBatches;
 use super::epoch_cache::EpochCache;
 use super::marker::Marker;
 use super::types::LogIdentity;
-use crate::batch::ValidBatch;
+use crate::batch::{BatchError, ValidBatch};
 use crate::batch_memory::DecompressError;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, IoThrottle, Space};
@@ -396,7 +396,7 @@ impl Cleaning {
         map: &mut KeyMap,
         batch: &ValidBatch,
     ) -> Result<Option<i64>, DecompressError> {
-        let held = self.config.batch_memory.hold_for_cleaner(batch)?;
+        let held = rules::hold(&self.config, batch)?;
         let (keys, from, mut full_at) = (&mut self.keys, self.dirty.start, None);
         keys.clear();
         // The walk goes on when the map is full, because the keys of a malformed batch must supersede nothing.
@@ -480,7 +480,7 @@ impl Cleaning {
         self.location.check_free_space()?;
         let rules = RecordFilter {
             map,
-            memory: &self.config.batch_memory,
+            config: &self.config,
             mapped_to: self.mapped_to,
             producers: &self.producers,
             now_ms,
@@ -555,6 +555,8 @@ impl Cleaning {
 
 fn failure(reader: &Reader, position: u64, error: DecompressError) -> CleanError {
     match error {
+        DecompressError::Batch(error @ BatchError::RecordTooLarge { .. }) => reader
+            .corruption_error(position, &format!("{error} Raise max.decompressed.message.bytes.")),
         DecompressError::Batch(error) => reader.error(position, error),
         DecompressError::Memory(shortage) => CleanError::Memory(shortage),
     }

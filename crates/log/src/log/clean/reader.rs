@@ -148,7 +148,7 @@ impl Reader {
         self.corruption_error(position, &problem)
     }
 
-    fn corruption_error(&self, position: u64, problem: &str) -> CleanError {
+    pub fn corruption_error(&self, position: u64, problem: &str) -> CleanError {
         CleanError::Unreadable {
             file: self.file.file().path().to_owned(),
             position,

@@ -12,7 +12,8 @@ use super::RECORDS_AT_ONCE;
 use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
 use crate::batch::{Selection, ValidBatch};
-use crate::batch_memory::{BatchMemory, DecompressError};
+use crate::batch_memory::{DecompressError, HeldRecords};
+use crate::config::LogConfig;
 use crate::log::head::ParsedHeader;
 use crate::log::marker::Marker;
 use crate::log::producer_state::BATCHES_MAX;
@@ -67,7 +68,7 @@ impl LastBatches {
 #[derive(Debug)]
 pub(super) struct RecordFilter<'a> {
     pub map: &'a KeyMap,
-    pub memory: &'a BatchMemory,
+    pub config: &'a LogConfig,
     /// The key map covers the records before this offset.
     pub mapped_to: i64,
     /// The last batches of each known producer, by producer id.
@@ -120,7 +121,7 @@ impl RecordFilter<'_> {
             let ends_nothing = transactions.on_control_batch_read(head, marker);
             match (ends_nothing, head.delete_horizon_ms()) {
                 (true, None) if head.count > 0 => {
-                    let held = self.memory.hold_for_cleaner(batch)?;
+                    let held = hold(self.config, batch)?;
                     let kept = &mut scratch.kept;
                     kept.clear();
                     held.records.walk(|record, span| {
@@ -163,7 +164,7 @@ impl RecordFilter<'_> {
         let horizon = head.delete_horizon_ms();
         let tombstones_stay = horizon.is_none_or(|horizon| self.expired_ms < horizon);
         let mut has_tombstone = false;
-        let held = self.memory.hold_for_cleaner(batch)?;
+        let held = hold(self.config, batch)?;
         held.records.walk(|record, span| {
             let is_tombstone = record.value.is_none();
             let offset = record.offset.0;
@@ -230,4 +231,9 @@ impl RecordFilter<'_> {
     fn new_delete_horizon(&self) -> i64 {
         self.now_ms.saturating_add_unsigned(self.delete_retention_ms)
     }
+}
+
+/// Decompresses a batch within the topic's limits.
+pub(super) fn hold(config: &LogConfig, batch: &ValidBatch) -> Result<HeldRecords, DecompressError> {
+    config.batch_memory.hold_for_cleaner(batch, config.record_bytes_max(batch))
 }

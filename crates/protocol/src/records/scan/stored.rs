@@ -1,6 +1,7 @@
 //! Measures a batch, and reads its timestamps, without holding its decompressed records.
 
 use super::{Pieces, Scanner, Stop};
+use crate::records::parse::{Source, read_length};
 use crate::records::unpack::unpack;
 use crate::records::{BatchError, BatchHeader, Codec, TimestampType, ValidBatch};
 use headwater_types::Offset;
@@ -38,6 +39,29 @@ impl ValidBatch {
         measured.and_then(|bytes| bytes).map_err(|source| BatchError::compression(codec, source))
     }
 
+    /// Checks that no record is larger than `record_bytes_max`. It reads only the records' lengths, and stops before it
+    /// decompresses the first large one.
+    ///
+    /// # Errors
+    ///
+    /// A record is too large, the payload is damaged or larger than `limit_bytes`, or its codec was not compiled in.
+    pub fn check_record_sizes(
+        &self,
+        limit_bytes: usize,
+        record_bytes_max: usize,
+    ) -> Result<(), BatchError> {
+        let codec = self.codec();
+        if codec == Codec::None || self.has_linked_blocks() {
+            return check_sizes(
+                codec,
+                self.records(limit_bytes)?.bytes().as_ref(),
+                record_bytes_max,
+            );
+        }
+        unpack(codec, &self.payload(), limit_bytes, |it| check_sizes(codec, it, record_bytes_max))
+            .map_err(|source| BatchError::compression(codec, source))?
+    }
+
     /// Visits the offset and the timestamp of each record. Unlike [`ValidBatch::scan`], it accepts the gaps that
     /// compaction leaves.
     ///
@@ -56,6 +80,23 @@ impl ValidBatch {
         unpack(codec, &self.payload(), limit_bytes, |it| read_times(header, it, &mut visit))
             .map_err(|source| BatchError::compression(codec, source))?
     }
+}
+
+fn check_sizes(codec: Codec, pieces: impl Pieces, limit_bytes: usize) -> Result<(), BatchError> {
+    let (mut scanner, mut index) = (Scanner { pieces, position: 0 }, 0);
+    while !scanner.is_at_end().map_err(|source| BatchError::compression(codec, source))? {
+        let failed = |stop| match stop {
+            Stop::Record(source) => BatchError::Record { index, source },
+            Stop::Compression(source) => BatchError::compression(codec, source),
+        };
+        let bytes = read_length(&mut scanner).map_err(failed)?;
+        if bytes > limit_bytes {
+            return Err(BatchError::RecordTooLarge { bytes, limit_bytes });
+        }
+        scanner.slice(bytes).map_err(failed)?;
+        index += 1;
+    }
+    Ok(())
 }
 
 fn read_times(

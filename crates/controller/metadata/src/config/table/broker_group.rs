@@ -6,12 +6,14 @@ use headwater_settings::configs;
 configs! {
     ROWS =
     Boolean "errors.deadletterqueue.auto.create.topics.enable" = "false", Any,
-        Medium, ClusterWide, Works, own:
+        Medium, ClusterWide, Works:
         "Create the dead letter topic of a share group if it is missing (KIP-1191).";
-    String "errors.deadletterqueue.topic.name.prefix" = "dlq.", Any, Medium, ClusterWide, Works, own:
+    String "errors.deadletterqueue.topic.name.prefix" = "dlq.", Any, Medium, ClusterWide, Works:
         "The names of dead letter topics must begin with this. Empty allows any name.";
     Int "group.consumer.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Works:
         "The least time between two new assignments of a consumer group.";
+    Boolean "group.consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Inapplicable, internal:
+        "Whether Kafka computes assignments on background threads; Headwater's workers do it.";
     List "group.consumer.assignors" = "uniform,range", NonEmptyList, Medium, ReadOnly, Works:
         "How partitions may be dealt out in consumer groups; the first is the default.";
     Int "group.consumer.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Works:
@@ -62,10 +64,16 @@ configs! {
         "The shortest session timeout that a classic member may ask for.";
     Int "group.share.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Works:
         "The least time between two new assignments of a share group.";
+    Boolean "group.share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Inapplicable, internal:
+        "Whether Kafka computes assignments on background threads; Headwater's workers do it.";
     List "group.share.assignors" = "simple", NonEmptyList, Medium, ReadOnly, Works:
         "The assignor of share groups. Headwater always uses `simple`.";
     Int "group.share.delivery.count.limit" = "5", Between(2, 10), Medium, ReadOnly, Works:
         "How often a share group is given the same record at most.";
+    String "group.share.dlq.manager.class.name" = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
+        OneOf(&["org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager"]),
+        Medium, ReadOnly, Works, internal:
+        "The Java class that writes dead letters. Kafka's default is built in, and others are refused.";
     Int "group.share.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Works:
         "How often members of a share group report.";
     Int "group.share.initialize.retry.interval.ms" = "30000", AtLeast(1),
@@ -115,8 +123,16 @@ configs! {
         "How long a share group's member may hold a record.";
     Int "group.share.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Works:
         "A share-group member that is silent this long is taken out.";
+    Long "group.streams.acceptable.recovery.lag" = "10000", AtLeast(0), Medium, ReadOnly, Works, internal:
+        "How many offsets a member's state may be behind and still count as caught up.";
     Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Works:
         "The least time between two new assignments of a streams group.";
+    Boolean "group.streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Inapplicable, internal:
+        "Whether Kafka computes assignments on background threads; Headwater's workers do it.";
+    List "group.streams.assignors" = "sticky",
+        AtLeastOneOf(&["sticky", "org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor"]),
+        Medium, ReadOnly, Works:
+        "The assignors of streams groups. `sticky` is built in, and other Java classes are refused.";
     Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Works:
         "How often members of a streams group report.";
     Int "group.streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), Medium, ReadOnly, Works:
@@ -131,16 +147,28 @@ configs! {
         "Members of a streams group at most.";
     Int "group.streams.max.standby.replicas" = "2", AtLeast(0), Medium, ReadOnly, Works:
         "The most standby copies that a group may set.";
+    Int "group.streams.max.warmup.replicas" = "20", AtLeast(0), Medium, ReadOnly, Works, internal:
+        "The most warm-up copies that a group may set.";
     Int "group.streams.min.assignment.interval.ms" = "0", AtLeast(0), Medium, ReadOnly, Works:
         "The shortest assignment interval that a group may set.";
     Int "group.streams.min.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Works:
         "The shortest heartbeat interval that a group may set.";
     Int "group.streams.min.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Works:
         "The shortest session timeout that a group may set.";
+    Int "group.streams.min.task.offset.interval.ms" = "15000", AtLeast(1), Medium, ReadOnly, Works, internal:
+        "The shortest interval of task offsets that a group may set.";
     Int "group.streams.num.standby.replicas" = "0", AtLeast(0), Medium, ReadOnly, Works:
         "Copies of each streams task that stand by.";
+    Int "group.streams.num.warmup.replicas" = "2", AtLeast(0), Medium, ReadOnly, Inapplicable, internal:
+        "Copies of tasks that warm up before a move. The `sticky` assignor makes none, as in Kafka.";
+    List "group.streams.rack.aware.assignment.tags" = "", Any, Low, ReadOnly, Works:
+        "The client tags that each member of a streams group should have, for the placement of standby copies.";
     Int "group.streams.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Works:
         "A streams-group member that is silent this long is taken out.";
+    Int "group.streams.task.offset.interval.ms" = "60000", AtLeast(1), Medium, ReadOnly, Works, internal:
+        "How often members of a streams group report the offsets of their tasks.";
+    Class "group.streams.topology.description.plugin.class" = null, Any, Medium, ReadOnly, Inapplicable:
+        "A Java class that stores descriptions of topologies. A broker with one does not start.";
     Int "offset.metadata.max.bytes" = "4096", Any, High, ReadOnly, Works:
         "The longest note that a committed offset may carry.";
     Int "offsets.commit.timeout.ms" = "5000", AtLeast(1), High, ReadOnly, Works:

@@ -109,6 +109,8 @@ configs! {
         "Default of `segment.bytes`.";
     Long "log.segment.delete.delay.ms" = "60000", AtLeast(0), High, ClusterWide, Works:
         "Default of `file.delete.delay.ms`.";
+    Int "max.decompressed.message.bytes" = "2147483639", Between(1, 2147483639), Medium, ClusterWide, Works:
+        "Default of the topics' `max.decompressed.message.bytes`.";
     Int "message.max.bytes" = "1048588", AtLeast(0), High, ClusterWide, Works:
         "Default of `max.message.bytes`.";
     Int "num.partitions" = "1", AtLeast(1), Medium, ReadOnly, Works:

@@ -11,6 +11,10 @@ configs! {
         "Default of `local.retention.bytes`.";
     Long "log.local.retention.ms" = "-2", AtLeast(-2), Medium, ClusterWide, Works:
         "Default of `local.retention.ms`.";
+    Long "log.remote.copy.lag.bytes" = "-1", AtLeast(-1), Medium, ClusterWide, Works:
+        "Default of `remote.copy.lag.bytes`.";
+    Long "log.remote.copy.lag.ms" = "0", AtLeast(-1), Medium, ClusterWide, Works:
+        "Default of `remote.copy.lag.ms`.";
     Int "remote.fetch.max.wait.ms" = "500", AtLeast(1), Medium, ClusterWide, Works:
         "How long a fetch waits for the remote tier.";
     Long "remote.list.offsets.request.timeout.ms" = "30000", AtLeast(1), Medium, ClusterWide, Works:

@@ -74,6 +74,10 @@ configs! {
         "How to log in to controllers; the listener's first mechanism if this is not set.";
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Works:
         "How brokers log in to each other; the listener's first mechanism if this is not set.";
+    Boolean "sasl.oauthbearer.allow.unverified.audience" = "false", Any, Medium, ReadOnly, Works:
+        "Without `sasl.oauthbearer.expected.audience`, accept tokens that were issued for any service.";
+    Boolean "sasl.oauthbearer.allow.unverified.issuer" = "false", Any, Medium, ReadOnly, Works:
+        "Without `sasl.oauthbearer.expected.issuer`, accept tokens that name any issuer or none.";
     String "sasl.oauthbearer.assertion.algorithm" = "RS256", OneOfAnyCase(&["ES256", "RS256"]),
         Medium, ReadOnly, Later:
         "How assertions to the token provider are signed.";

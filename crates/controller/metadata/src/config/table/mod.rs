@@ -24,7 +24,7 @@ use headwater_settings::config::{ConfigSpec, TOPIC_CONFIGS};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// Every config that Headwater knows: all of Apache Kafka 4.3.1, and its own.
+/// Every config that Headwater knows: all of Apache Kafka 4.4.0, and its own.
 #[derive(Debug)]
 pub struct ConfigTable {
     topic: BTreeMap<&'static str, &'static ConfigSpec>,
