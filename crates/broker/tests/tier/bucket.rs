@@ -4,7 +4,9 @@ use crate::mirror::support;
 use bytes::Bytes;
 use headwater_broker::internal::testing::open_stores_with;
 use headwater_broker::testing::{TestBroker, TestCluster};
-use headwater_tier::{Error, ErrorKind, Parts, Store, StoreSettings, Version, open_file_store};
+use headwater_tier::{
+    Error, ErrorKind, Parts, Store, StoreSettings, Version, WriteTimes, open_file_store,
+};
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -179,6 +181,10 @@ impl Store for FaultyStore {
 
     fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
         self.up()?.list(dir)
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        self.up()?.write_times(dir)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

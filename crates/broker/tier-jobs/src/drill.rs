@@ -5,7 +5,7 @@
 use crate::needs_store;
 use bytes::Bytes;
 use headwater_metadata::image::Image;
-use headwater_tier::{Error, ErrorKind, Overlay, Parts, Store, StoreSettings, Version};
+use headwater_tier::{Error, ErrorKind, Overlay, Parts, Store, StoreSettings, Version, WriteTimes};
 use headwater_types::drill::is_drill;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -110,6 +110,10 @@ impl Store for Gate {
 
     fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
         self.chosen()?.list(dir)
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        self.chosen()?.write_times(dir)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use crate::explain::{Action, explain, is_throttled, too_short};
 use crate::options::Cloud;
 use crate::pacing::Pacing;
 use bytes::Bytes;
-use headwater_tier::{Error, ErrorKind, Parts, Store, Version};
+use headwater_tier::{Error, ErrorKind, Parts, Store, Version, WriteTimes};
 use object_store::path::Path;
 use object_store::{
     GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload,
@@ -172,6 +172,16 @@ impl Store for CloudStore {
         let mut names: Vec<String> = dirs.map(|name| format!("{name}/")).chain(objects).collect();
         names.sort();
         Ok(names)
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        let path = self.path(dir)?;
+        let listed = self.run(Action::List, dir, self.client.list_with_delimiter(Some(&path)))?;
+        let objects = listed.objects.iter().filter(|one| one.location != path);
+        let times = objects.filter_map(|one| {
+            Some((one.location.filename()?.to_owned(), one.last_modified.timestamp_millis()))
+        });
+        Ok(times.collect())
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

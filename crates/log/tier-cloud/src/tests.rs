@@ -129,6 +129,9 @@ fn objects_of_any_size_are_written_read_and_listed() {
     assert_eq!(read, [all.slice(1..3), all.slice(3..8), all.slice(last - 2..last)]);
     assert_eq!(store.list("").unwrap(), ["cluster.json", "t/"]);
     assert_eq!(store.list("t/0/").unwrap(), ["x.log"]);
+    let uploaded_ms = store.write_times("t/0/").unwrap()["x.log"].unsigned_abs();
+    let uploaded = std::time::UNIX_EPOCH + std::time::Duration::from_millis(uploaded_ms);
+    assert!(uploaded.elapsed().unwrap().as_secs() < 3_600);
     store.delete("t/0/x.log").unwrap();
     assert_eq!(store.get("t/0/x.log", 1).unwrap_err().kind, ErrorKind::NotFound);
     // The broker may drop the store inside an async task. Check that this does not panic: the store now owns a tokio

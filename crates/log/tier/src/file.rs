@@ -5,7 +5,7 @@
 
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::MANIFEST_BYTES_MAX;
-use crate::store::{Parts, Store, StoreSettings, Version};
+use crate::store::{Parts, Store, StoreSettings, Version, WriteTimes};
 use bytes::Bytes;
 use headwater_protocol::records::crc32c;
 use std::fs::{self, File, TryLockError};
@@ -14,7 +14,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 const TEMPORARY: &str = "~new-";
 
@@ -123,6 +123,20 @@ impl Store for FileStore {
         let mut names = listed.map_err(|error| self.io_error("list", dir, &error))?;
         names.sort();
         Ok(names)
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        let mut times = WriteTimes::new();
+        for name in self.list(dir)?.into_iter().filter(|name| !name.ends_with('/')) {
+            let key = format!("{dir}{name}");
+            let time = match fs::metadata(self.path(&key)?).and_then(|it| it.modified()) {
+                Ok(time) => time.duration_since(UNIX_EPOCH).unwrap_or_default(),
+                Err(error) if is_missing(&error) && self.check_root().is_ok() => continue,
+                Err(error) => return Err(self.io_error("list", &key, &error)),
+            };
+            times.insert(name, i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
+        }
+        Ok(times)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

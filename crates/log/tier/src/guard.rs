@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::owner::{Metadata, check_current, missing};
-use crate::store::{Parts, Store, Version};
+use crate::store::{Parts, Store, Version, WriteTimes};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::atomic::AtomicBool;
@@ -81,6 +81,10 @@ impl Store for Guard<'_> {
 
     fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
         self.store.list(dir)
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        self.store.write_times(dir)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

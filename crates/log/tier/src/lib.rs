@@ -78,7 +78,7 @@ pub use owner::{Generation, Identity, Metadata, check_current, owner, renew};
 pub use probe::{check_store, check_writable};
 pub use reconcile::Standing;
 pub use set_aside::{read_truncated, truncated_runs};
-pub use store::{OpenStore, Parts, Store, StoreSettings, Version};
+pub use store::{OpenStore, Parts, Store, StoreSettings, Version, WriteTimes};
 pub use take_over::{
     Position, Precedence, Relation, newer_store, position, resume_store, take_over_store,
 };

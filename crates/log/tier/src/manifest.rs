@@ -1,6 +1,7 @@
 //! The manifest of a partition, and the keys of its objects.
 
 use crate::error::Error;
+use crate::losses::RETENTION_CONFIG;
 use crate::store::Store;
 use bytes::Bytes;
 use headwater_protocol::records::crc32c;
@@ -106,7 +107,8 @@ pub struct Segment {
     pub bytes: u64,
     /// The largest timestamp of its records, or -1.
     pub max_timestamp: i64,
-    /// The later of the segment's arrival and its largest timestamp. Releases up to 0.1.4 stored only the timestamp.
+    /// The later of the segment's arrival and its largest timestamp. Releases up to 0.1.4 stored only the timestamp,
+    /// so a leader raises it to the time of the upload.
     pub newest_ms: i64,
     /// The digest of the segment's index, which lists its chunks and aborted transactions.
     pub index: BlobDigest,
@@ -178,6 +180,22 @@ impl Manifest {
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.segment_of(offset)?;
         epoch_at(&self.epochs, offset)
+    }
+
+    /// Dates the segments by their uploads if release 0.1.4 was the last writer, because it has stored no arrivals. A
+    /// record has arrived before its upload, so no segment expires early.
+    pub(crate) fn date_by_uploads(&mut self, store: &dyn Store) -> Result<(), Error> {
+        // Each leader replaces the configs before it uploads anything.
+        if self.configs.contains_key(RETENTION_CONFIG) || self.segments.is_empty() {
+            return Ok(());
+        }
+        let times = store.write_times(&self.location.prefix())?;
+        for segment in &mut self.segments {
+            if let Some(uploaded_ms) = times.get(&object_name(segment.name(), "log")) {
+                segment.newest_ms = segment.newest_ms.max(*uploaded_ms);
+            }
+        }
+        Ok(())
     }
 
     /// Whether an entry of `segments` or `cut` has this name.

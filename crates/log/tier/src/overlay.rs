@@ -14,7 +14,7 @@ use crate::format::{MANIFEST_BYTES_MAX, decode, encode};
 use crate::manifest::{MANIFEST_NAME, RemoteLocation, SegmentName, parse_object_name};
 use crate::owner::{KEY as OWNER_KEY, unless_conflict};
 use crate::read_only::ReadOnlyStore;
-use crate::store::{Parts, Store, Version};
+use crate::store::{Parts, Store, Version, WriteTimes};
 use bytes::Bytes;
 use headwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
@@ -247,6 +247,11 @@ impl Store for Overlay {
             }
         }
         Ok(names.into_iter().collect())
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        // A drill dates only the segments that it has inherited.
+        self.original.write_times(dir)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

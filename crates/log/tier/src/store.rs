@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,6 +18,9 @@ pub struct Version {
 
 /// Returns the next bytes of an upload, and `None` at the end.
 pub type Parts<'a> = dyn FnMut() -> Result<Option<Bytes>, Error> + 'a;
+
+/// The names of objects, each with the time of its last write, in ms since 1970.
+pub type WriteTimes = BTreeMap<String, i64>;
 
 /// A throttling callback that gets the size of each chunk, index or snapshot that is uploaded or verified. It may
 /// block, and its error aborts the work.
@@ -59,6 +63,9 @@ pub trait Store: Send + Sync {
     /// Lists the names directly below `dir`, in sorted order. `dir` must be the empty string or end in `/`.
     /// Subdirectory names in the result end in `/`.
     fn list(&self, dir: &str) -> Result<Vec<String>, Error>;
+
+    /// Lists the objects directly below `dir` with their modification times. `dir` must end in `/`.
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error>;
 
     /// Deletes an object. A missing object is not an error.
     fn delete(&self, key: &str) -> Result<(), Error>;

@@ -216,6 +216,9 @@ impl Uploader {
         if access != Access::Outdated {
             self.check_claimable(&manifest)?;
         }
+        if matches!(access, Access::Delete | Access::Write) {
+            manifest.date_by_uploads(store)?;
+        }
         let stored_end = manifest.end();
         let standing = match access {
             Access::Outdated => Standing::Behind(format!(

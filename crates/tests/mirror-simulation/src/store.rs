@@ -11,7 +11,8 @@ use headwater_client::admin::PartitionKey;
 use headwater_simulation::Micros;
 use headwater_simulation::internal::{MS, SECOND};
 use headwater_tier::{
-    Error, ErrorKind, Manifest, Parts, RemoteLocation, Store, StoreSettings, Version, load,
+    Error, ErrorKind, Manifest, Parts, RemoteLocation, Store, StoreSettings, Version, WriteTimes,
+    load,
 };
 use headwater_types::{EndOffset, PartitionIndex};
 use std::cell::RefCell;
@@ -296,6 +297,11 @@ impl Store for Client {
                 Ok(names.into_iter().map(str::to_owned).collect())
             })
         })
+    }
+
+    fn write_times(&self, _: &str) -> Result<WriteTimes, Error> {
+        // Only the segments of 0.1.4 need them.
+        Ok(WriteTimes::new())
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! An in-memory object store for tests, and a wrapper that injects failures into its calls.
 
-use crate::{Error, ErrorKind, Parts, Store, Version};
+use crate::{Error, ErrorKind, Parts, Store, Version, WriteTimes};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,8 @@ pub struct MemoryStore {
     pub objects: Mutex<BTreeMap<String, Bytes>>,
     pub ignores_absence: bool,
     pub ignores_versions: bool,
+    /// The modification time of all objects.
+    pub written_ms: i64,
     pub late: Mutex<Vec<Write>>,
 }
 
@@ -96,6 +98,11 @@ impl Store for MemoryStore {
         Ok(names.into_iter().map(str::to_owned).collect())
     }
 
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        let names = self.list(dir)?.into_iter().filter(|name| !name.ends_with('/'));
+        Ok(names.map(|name| (name, self.written_ms)).collect())
+    }
+
     fn delete(&self, key: &str) -> Result<(), Error> {
         self.objects.lock().remove(key);
         Ok(())
@@ -172,6 +179,10 @@ impl Store for HookedStore<'_> {
 
     fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
         self.call(dir, |store, dir| store.list(dir))
+    }
+
+    fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        self.call(dir, |store, dir| store.write_times(dir))
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

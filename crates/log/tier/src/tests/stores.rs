@@ -56,6 +56,19 @@ fn the_stores_keep_the_contract() {
 }
 
 #[test]
+fn a_file_store_lists_the_times_of_its_objects() {
+    let root = tempfile::tempdir().unwrap();
+    let store = file_store(root.path());
+    for key in ["a/one", "a/b/two"] {
+        store.put_if(key, Bytes::new(), None).unwrap();
+    }
+    let time = SystemTime::UNIX_EPOCH + std::time::Duration::from_millis(7_000);
+    File::open(root.path().join("a/one")).unwrap().set_modified(time).unwrap();
+    assert_eq!(store.write_times("a/").unwrap(), [("one".to_owned(), 7_000)].into());
+    assert_eq!(store.write_times("none/").unwrap(), [].into());
+}
+
+#[test]
 fn one_of_several_conditional_writes_of_a_file_wins() {
     let root = tempfile::tempdir().unwrap();
     let store = file_store(root.path());

@@ -5,9 +5,9 @@ use super::memory::{HookedStore, Outcome};
 use super::metadata::MemoryMetadata;
 use super::{Leader, assert_no_orphans, new_store, read_all, spans, test_location};
 use crate::{
-    Access, Error, ErrorKind, LocalLog, LocalState, Manifest, Store, UploadSource, Uploader,
-    delete_topic, load, replica_start, stored_manifests, stored_topics, take_over_store,
-    take_over_topic,
+    Access, Error, ErrorKind, LocalLog, LocalState, Manifest, RETENTION_CONFIG, Store,
+    UploadSource, Uploader, delete_topic, load, replica_start, stored_manifests, stored_topics,
+    take_over_store, take_over_topic,
 };
 use bytes::Bytes;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -104,6 +104,31 @@ fn an_uploaded_backfill_stays_from_its_arrival_unless_the_topic_counts_timestamp
         leader.log.local.retention.ms = Some(50);
         leader.log.local.retention_by_timestamp = by_timestamp;
         assert_eq!(leader.settle(&store).start, Offset(start), "{by_timestamp} {now_ms}");
+    }
+}
+
+#[test]
+fn a_segment_of_an_earlier_release_stays_from_its_upload() {
+    let (mut store, mut old) = (new_store(), Leader::first(&[10, 20]));
+    old.settle(&store);
+    store.written_ms = 1_000;
+    let mut log = old.log;
+    log.local.retention.ms = Some(50);
+    log.local.configs.insert(RETENTION_CONFIG.to_owned(), log.local.retention.to_config());
+
+    // A store that refuses writes still applies retention.
+    let mut leader = Leader::new(2, log.clone());
+    leader.access = Access::Delete;
+    for (now_ms, start) in [(1_050, None), (1_051, Some(Offset(20)))] {
+        leader.now_ms = now_ms;
+        assert_eq!(leader.step(&store).unwrap().start_to_record, start);
+    }
+    for (epoch, now_ms, start) in [(3, 1_000, 0), (4, 1_050, 0), (5, 1_051, 20)] {
+        let mut leader = Leader::new(epoch, log.clone());
+        leader.now_ms = now_ms;
+        assert_eq!(leader.settle(&store).start, Offset(start), "{now_ms}");
+        // The manifest has the times now, so a copy of the objects changes nothing.
+        store.written_ms = 9_000;
     }
 }
 
