@@ -27,7 +27,7 @@ pub(crate) const ENTRY_BYTES: usize = 80;
 /// A string without its characters, in a list and in an index.
 const TEXT_BYTES: usize = 128;
 /// A member's subscription or assignment may reach this size without a reservation.
-const FREE_BYTES: usize = 4 << 10;
+pub(crate) const FREE_BYTES: usize = 4 << 10;
 /// A transaction may commit offsets of this size without a reservation, if the group has them already.
 const FREE_PENDING_BYTES: usize = 64 << 10;
 
@@ -75,11 +75,6 @@ impl Record {
 }
 
 impl Groups {
-    /// The estimated memory of all groups.
-    pub fn memory_bytes(&self) -> usize {
-        self.sizes().map(|(_, bytes)| bytes).sum()
-    }
-
     /// The id and the estimated memory of each group.
     pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
         let groups = self.groups.iter().map(|(id, group)| (&**id, group.memory_bytes(id)));
@@ -153,14 +148,15 @@ impl Groups {
             }
             Api::StreamsGroupHeartbeat(it) if it.member_epoch >= 0 => {
                 let joins = it.member_epoch == 0;
-                let sent = if joins {
+                let texts = if joins {
                     message_bytes(&**it)
                 } else {
                     let tags =
                         it.client_tags.iter().flatten().flat_map(|tag| [&tag.key, &tag.value]);
                     texts_bytes(tags.chain(&it.process_id).chain(&it.rack_id))
                 };
-                (&it.group_id, member(&it.group_id, &it.member_id, joins, sent))
+                let (id, offsets) = self.streams_member_growth(it);
+                (&it.group_id, member(&it.group_id, id, joins, texts) + offsets)
             }
             Api::AlterShareGroupOffsets(it) => (&it.group_id, self.new_group_bytes(&it.group_id)),
             _ => return None,

@@ -100,14 +100,12 @@ impl Transactions {
         self.open.iter().filter_map(|id| self.by_id.get_key_value(id))
     }
 
-    /// The estimated memory of all transactional ids.
-    pub fn memory_bytes(&self) -> usize {
-        self.sizes().map(|(_, bytes)| bytes).sum()
-    }
-
     /// Each transactional id with its estimated memory.
     pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.by_id.iter().map(|(id, transaction)| (&**id, bytes_of(id, transaction)))
+        self.by_id.iter().map(|(id, transaction)| {
+            let name = if **id == *DELETION_MARK { "(marks of deleted ids)" } else { id };
+            (name, bytes_of(id, transaction))
+        })
     }
 
     /// The estimated memory of one transactional id.

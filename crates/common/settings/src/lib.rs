@@ -27,7 +27,9 @@ mod settings;
 mod table;
 pub mod topic_rules;
 
-pub use memory::{Account, Budget, Charge, Holders, Memory, Pool, Servers, Shortage, Usage};
+pub use memory::{
+    Account, Budget, Charge, Holders, Memory, Pool, Servers, Shortage, Usage, free_machine_bytes,
+};
 pub use node_file::{full_name, use_node_file, uses_node_file};
 pub use partition_spec::{Term, Transform, parse_terms};
 #[cfg(feature = "providers")]

@@ -14,6 +14,7 @@ mod resident;
 
 pub use budgets::Budget;
 pub use pool::{Account, Charge, Holders, Pool, Shortage, Usage};
+pub use resident::free_machine_bytes;
 
 use budgets::Kind;
 use std::sync::OnceLock;

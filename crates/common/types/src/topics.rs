@@ -15,6 +15,9 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic config that protects a topic from DeleteTopics and DeleteRecords.
 pub const DELETION_PROTECTION: &str = "deletion.protection";
 
+/// The topic config that makes the topic's own `retention.ms` count from the records' arrival too.
+pub const RETENTION_FROM_ARRIVAL: &str = "headwater.retention.from.arrival";
+
 /// The upper limit on the replication factor used when `default.replication.factor` is not set.
 pub const DEFAULT_REPLICATION_FACTOR_MAX: usize = 3;
 

@@ -154,6 +154,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_copy_keeps_the_times_of_the_files() {
+        let (root, name) = (tempfile::tempdir().unwrap(), "00000000000000000000.log");
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(1_600_000_000_250);
+        std::fs::write(root.path().join(name), "records").unwrap();
+        std::fs::File::open(root.path().join(name)).unwrap().set_modified(time).unwrap();
+        let disk = crate::RealDisk::start(crate::DiskOptions::default()).unwrap();
+        let copy = root.path().join("t-0");
+        copy_partition(&disk, root.path(), &copy, &mut |_| {}).unwrap();
+        assert_eq!(std::fs::metadata(copy.join(name)).unwrap().modified().unwrap(), time);
+    }
+
+    #[test]
     fn names_of_directories_that_were_moved_aside_are_parsed() {
         let orders = Some(("orders.eu".to_owned(), PartitionIndex(3)));
         assert_eq!(parse_partition_name("orders.eu-3"), orders);

@@ -74,11 +74,6 @@ impl ShareStates {
         self.snapshots.iter().map(|(key, one)| (key.clone(), summary(&one.state))).collect()
     }
 
-    /// The estimated memory of all states.
-    pub fn memory_bytes(&self) -> usize {
-        self.snapshots.iter().map(bytes_of).sum()
-    }
-
     /// The group and the estimated memory of each state.
     pub fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
         self.snapshots.iter().map(|state| (&*state.0.group, bytes_of(state)))

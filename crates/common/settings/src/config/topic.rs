@@ -77,6 +77,9 @@ configs! {
          them. It needs the built-in catalog, and a topic that is not compacted.";
     Long "headwater.iceberg.target.lag.ms" = "60000", AtLeast(1000), Medium, ClusterWide, Works, own:
         "How far the Iceberg table may be behind the topic. The sink commits twice in this time.";
+    Boolean "headwater.retention.from.arrival" = "false", Any, Low, ClusterWide, Works, own:
+        "The topic's own `retention.ms` also waits this long after the records' arrival, so it deletes no \
+         backfill early. SQL sets it for the results of a window with RETENTION.";
     Int "index.interval.bytes" = "4096", AtLeast(0), Medium, ClusterWide, Works:
         "About how many bytes of records lie between two entries of the offset index.";
     Int "internal.segment.bytes" = null, Any, Medium, ClusterWide, Works, internal:

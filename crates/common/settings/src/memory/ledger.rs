@@ -10,7 +10,7 @@ use super::{Budget, Memory};
 const LEFT_DIVISOR: usize = 8;
 /// Nothing is refused while the process uses less than this percentage of its limit. The rest holds the reserves, the
 /// fixed budgets, the copies of the requests that are being handled, and the code.
-const ROOMY_PERCENT: usize = 52;
+pub(super) const ROOMY_PERCENT: usize = 52;
 const ROOMY_EVICTABLE_PERCENT: usize = 55;
 /// Promised memory keeps resident state from at most this percentage of the limit, because most of it is either never
 /// allocated, or resident already.

@@ -3,13 +3,13 @@
 //! Each kind of work counts its bytes in an [`Account`]. It always gets its reserve, and borrows the rest from the pool.
 //! Counts are estimates, so the pool of a program also looks at the resident memory before it refuses anything.
 
-use super::ledger::Ledger;
+use super::ledger::{Ledger, ROOMY_PERCENT};
 use super::{Budget, Memory, Servers};
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// [`Pool::tick`] reports a budget's refusals at most this often.
 const REPORT_PAUSE_MS: u64 = 60_000;
@@ -31,6 +31,8 @@ struct Shared {
     ledger: Mutex<Ledger>,
     /// Measures the process. An embedded broker has none, because its program uses memory too.
     resident: fn() -> Option<usize>,
+    /// Measures the machine's free memory.
+    free: OnceLock<fn() -> Option<usize>>,
     accounts: Mutex<Vec<Weak<Counter>>>,
 }
 
@@ -75,6 +77,8 @@ pub struct Shortage {
     /// The fixed maximum with its setting, or else the process's limit.
     limit_bytes: usize,
     setting: Option<Arc<str>>,
+    /// The size of the refused charge, or 0 if the caller has decided.
+    wanted_bytes: usize,
 }
 
 /// The state of one account.
@@ -106,7 +110,12 @@ impl Pool {
 
     pub(super) fn measured(memory: Memory, resident: fn() -> Option<usize>) -> Self {
         let ledger = Mutex::new(Ledger::new(memory));
-        Self(Arc::new(Shared { ledger, resident, accounts: Mutex::default() }))
+        Self(Arc::new(Shared {
+            ledger,
+            resident,
+            free: OnceLock::new(),
+            accounts: Mutex::default(),
+        }))
     }
 
     /// The limit that it divides.
@@ -122,6 +131,16 @@ impl Pool {
     /// The process's anonymous resident memory, if this pool measures it.
     pub fn resident_bytes(&self) -> Option<usize> {
         (self.0.resident)()
+    }
+
+    /// Sets the function behind [`free_machine_bytes`](Self::free_machine_bytes). Only the first call has an effect.
+    pub fn watch_machine(&self, free_bytes: fn() -> Option<usize>) {
+        self.0.free.get_or_init(|| free_bytes);
+    }
+
+    /// The machine's free memory, if this pool watches it. Without a limit, only it can show a shortage.
+    pub fn free_machine_bytes(&self) -> Option<usize> {
+        self.0.free.get()?()
     }
 
     /// Opens an account with the budget's name. All accounts of a budget share its reserve.
@@ -301,7 +320,13 @@ impl Account {
     fn shortage(&self) -> Shortage {
         let limit_bytes = self.max().or_else(|| self.0.pool.memory().limit()).unwrap_or(0);
         let setting = self.0.details.lock().setting.clone();
-        Shortage { name: self.0.name, used_bytes: self.used(), limit_bytes, setting }
+        Shortage {
+            name: self.0.name,
+            used_bytes: self.used(),
+            limit_bytes,
+            setting,
+            wanted_bytes: 0,
+        }
     }
 
     fn room_in(&self, ledger: &Ledger, resident: Option<usize>) -> usize {
@@ -367,7 +392,11 @@ impl Charge {
     /// # Errors
     /// The memory is short, which counts as a refusal. The charge keeps its size.
     pub fn try_resize(&mut self, bytes: usize) -> Result<(), Shortage> {
-        if self.resize_if_room(bytes) { Ok(()) } else { Err(self.account.refuse()) }
+        if self.resize_if_room(bytes) {
+            Ok(())
+        } else {
+            Err(Shortage { wanted_bytes: bytes, ..self.account.refuse() })
+        }
     }
 }
 
@@ -413,14 +442,28 @@ impl Usage {
     }
 }
 
+impl Shortage {
+    /// If the refused charge would not even fit an empty pool: the lowest memory limit under which it could, in bytes.
+    pub fn needed_limit_bytes(&self) -> Option<usize> {
+        let needed = (self.wanted_bytes / ROOMY_PERCENT).saturating_mul(100);
+        if self.setting.is_none() && needed > self.limit_bytes { Some(needed) } else { None }
+    }
+}
+
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [used, limit] =
-            [self.used_bytes, self.limit_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
-        write!(f, "The memory budget \"{}\" is full at {used:.1} MiB: ", self.name)?;
+        let size = |bytes: usize, decimals: usize| match bytes {
+            ..0x10_0000 => format!("{bytes} bytes"),
+            _ => format!("{:.decimals$} MiB", bytes as f64 / f64::from(1 << 20)),
+        };
+        write!(f, "The memory budget \"{}\" is full at {}: ", self.name, size(self.used_bytes, 1))?;
         match &self.setting {
-            Some(setting) => write!(f, "{setting} allows {limit:.1} MiB."),
-            None => write!(f, "the process's memory limit of {limit:.0} MiB leaves no more."),
+            Some(setting) => write!(f, "{setting} allows {}.", size(self.limit_bytes, 1)),
+            None => write!(
+                f,
+                "the process's memory limit of {} leaves no more.",
+                size(self.limit_bytes, 0)
+            ),
         }
     }
 }
@@ -474,6 +517,27 @@ mod tests {
             let refusal = account.try_charge(1).unwrap_err().to_string();
             assert!(refusal.ends_with("some.bytes allows 500.0 MiB."), "{refusal}");
         }
+    }
+
+    #[test]
+    fn a_tiny_budget_is_named_in_bytes() {
+        let account = Pool::new(small()).account(Budget::Groups);
+        account.set_max(Some(4_000), "some.bytes");
+        let _held = account.charge(3_900);
+        let refusal = account.try_charge(200).unwrap_err().to_string();
+        assert!(
+            refusal.ends_with("full at 3900 bytes: some.bytes allows 4000 bytes."),
+            "{refusal}"
+        );
+    }
+
+    #[test]
+    fn a_charge_that_can_never_fit_asks_for_a_higher_limit() {
+        let pool = Pool::new(small());
+        let _others = pool.account(Budget::Groups).charge(256 * MIB);
+        let account = pool.account(Budget::Decompression);
+        let needed = |mib: usize| account.try_charge(mib * MIB).unwrap_err().needed_limit_bytes();
+        assert_eq!([needed(130), needed(260)], [None, Some(500 * MIB)]);
     }
 
     #[test]

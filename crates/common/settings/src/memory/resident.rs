@@ -1,4 +1,4 @@
-//! Measures this process's anonymous resident memory. The kernel can evict its other pages.
+//! Measures this process's anonymous resident memory, and the machine's free memory. The kernel can evict other pages.
 
 use parking_lot::Mutex;
 use std::fs::File;
@@ -28,6 +28,23 @@ fn measure() -> Option<usize> {
         None => status.insert(File::open("/proc/self/status").ok()?),
     };
     file.rewind().and_then(|()| file.read_to_string(&mut text)).ok()?;
-    let kib = text.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
+    field_bytes(&text, "RssAnon:")
+}
+
+/// The memory that the machine can still give to its processes without swapping. It is `None` without Linux's `/proc`.
+pub fn free_machine_bytes() -> Option<usize> {
+    field_bytes(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemAvailable:")
+}
+
+fn field_bytes(text: &str, name: &str) -> Option<usize> {
+    let kib = text.lines().find_map(|line| line.strip_prefix(name)?.strip_suffix("kB"))?;
     kib.trim().parse::<usize>().ok()?.checked_mul(1 << 10)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    #[test]
+    fn the_process_and_the_machine_are_measured() {
+        assert!(super::bytes().is_some() && super::free_machine_bytes().is_some());
+    }
 }

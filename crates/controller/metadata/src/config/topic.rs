@@ -147,6 +147,8 @@ typed_config! {
         /// Whether retention counts from the records' timestamps alone, and not from their arrival too. Only the topic's
         /// own limit in `retention.ms` asks for that.
         retention_by_timestamp: bool = "retention.ms", is_own_limit;
+        /// Whether the topic overrules that.
+        retention_from_arrival: bool = "headwater.retention.from.arrival";
         /// The maximum segment size: `internal.segment.bytes` if that is set, otherwise `segment.bytes`.
         segment_bytes: i32 = "segment.bytes", segment_bytes;
         segment_index_bytes: i32 = "segment.index.bytes";

@@ -336,3 +336,24 @@ fn a_service_reads_the_nearest_allowed_value_from_a_refusal() {
         assert_eq!(found, nearest.map(|value| (rule.to_owned(), value.to_owned())));
     }
 }
+
+#[test]
+fn configs_that_an_older_controller_rejects_wait_for_their_level() {
+    let from_arrival = headwater_types::topics::RETENTION_FROM_ARRIVAL;
+    for (level, expected) in [(7, Err("UnsupportedVersion".to_owned())), (8, Ok(()))] {
+        let mut cluster = Cluster { state: TestCluster::default(), ..Cluster::start(&[]) };
+        let features = vec![(version::FEATURE.into(), level)];
+        let start = InitializeCluster { cluster_id: "c".into(), features };
+        cluster.state.run(Command::InitializeCluster(start)).unwrap();
+        let features = vec![(version::FEATURE.into(), version::SUPPORTED)];
+        cluster
+            .state
+            .run(Command::RegisterBroker(RegisterBroker { features, ..broker(1) }))
+            .unwrap();
+        cluster.create(topic("old", 1, &[])).unwrap();
+        assert_eq!(cluster.create(topic("new", 1, &[(from_arrival, "true")])), expected);
+        assert_eq!(cluster.set("old", from_arrival, "true"), expected);
+        let (brokers, name) = (ConfigResource::all_brokers(), "transactional.id.expiration.ms");
+        assert_eq!(cluster.change(brokers, name, ConfigOp::Set, "60000"), expected);
+    }
+}

@@ -3,6 +3,8 @@
 //! A broker registers its limits in the names of features, such as `headwater.replicas.max=6000`. Every release stores
 //! unknown features and ignores them, so this needs no new record. Only growth is rejected, so a broker that is over
 //! its limit keeps working, and topics can be deleted.
+//!
+//! While other state leaves less room for replicas than their maximum, a broker registers again with that lower number.
 
 use super::Emitter;
 use crate::command::{Command, CommandError};
@@ -18,6 +20,7 @@ use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 
 const REPLICAS_FEATURE: &str = "headwater.replicas.max=";
+const ROOM_FEATURE: &str = "headwater.replicas.room=";
 const CONFIGS_FEATURE: &str = "headwater.configs.bytes.max=";
 const BATCH_FEATURE: &str = "headwater.batch.bytes.max=";
 const BUFFER_FEATURE: &str = "headwater.buffer.bytes.max=";
@@ -50,8 +53,16 @@ pub fn capacity_features(settings: &BrokerConfig) -> impl Iterator<Item = (Strin
         (KEY_MAP_FEATURE, memory.limit().map(|_| key_map_bytes_max(memory))),
         (MEMORY_FEATURE, memory.limit()),
     ];
-    let range = FeatureRange { min_level: 0, max_level: 1 };
-    limits.into_iter().filter_map(move |(name, limit)| Some((format!("{name}{}", limit?), range)))
+    limits.into_iter().filter_map(|(name, limit)| Some(feature(name, limit?)))
+}
+
+/// The feature in which a broker registers that its pool can hold only `count` replicas for now.
+pub fn replica_room_feature(count: usize) -> (String, FeatureRange) {
+    feature(ROOM_FEATURE, count)
+}
+
+fn feature(name: &str, limit: usize) -> (String, FeatureRange) {
+    (format!("{name}{limit}"), FeatureRange { min_level: 0, max_level: 1 })
 }
 
 fn limit_of(broker: &BrokerImage, feature: &str) -> Option<usize> {
@@ -163,6 +174,7 @@ impl Room {
     /// The room that a new topic leaves.
     pub(super) fn after(
         &self,
+        image: &Image,
         topic: &str,
         partitions: &[PartitionImage],
     ) -> Result<Self, CommandError> {
@@ -173,16 +185,16 @@ impl Room {
         let mut brokers = after.0.iter().zip(self.0.values());
         match brokers.find(|((_, (new, limit)), (old, _))| new > limit && new > old) {
             Some(((broker, (count, limit)), _)) if !INTERNAL_TOPICS.contains(&topic) => {
-                Err(too_many(*broker, *count, *limit))
+                Err(too_many(image, *broker, *count, *limit))
             }
             _ => Ok(after),
         }
     }
 }
 
-/// The most replicas that a broker can hold, if it has a limit.
+/// The most replicas that a broker can hold now, if it has a limit.
 pub fn replica_limit(broker: &BrokerImage) -> Option<usize> {
-    limit_of(broker, REPLICAS_FEATURE)
+    limit_of(broker, ROOM_FEATURE).or_else(|| limit_of(broker, REPLICAS_FEATURE))
 }
 
 fn limits_below(image: &Image, count: usize) -> Vec<(BrokerId, usize)> {
@@ -200,13 +212,23 @@ fn check_replicas(before: &Image, after: &Image) -> Result<(), CommandError> {
         let [old, new] =
             [&old, &new].map(|counts| counts.get(&broker).copied().unwrap_or_default());
         if new.all > limit && new.checked > old.checked {
-            return Err(too_many(broker, new.all, limit));
+            return Err(too_many(after, broker, new.all, limit));
         }
     }
     Ok(())
 }
 
-fn too_many(broker: BrokerId, count: usize, limit: usize) -> CommandError {
+/// `room` is the broker's current limit. A count within its maximum gets an error that clients retry.
+fn too_many(image: &Image, broker: BrokerId, count: usize, room: usize) -> CommandError {
+    let limit =
+        image.broker(broker).and_then(|one| limit_of(one, REPLICAS_FEATURE)).unwrap_or(room);
+    if count <= limit {
+        let text = format!(
+            "Broker {broker} would have {count} replicas, and its memory has room for {room} now. `headwater cluster \
+             memory` shows what fills it."
+        );
+        return CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text);
+    }
     let text = format!(
         "Broker {broker} would have {count} replicas, and can hold {limit}. Delete topics, add brokers, or raise the \
          broker's memory limit or max.replicas."
@@ -324,6 +346,35 @@ mod tests {
         assert_eq!(run(cluster, Command::CreatePartitions(more)), FULL);
         assert_eq!(run(cluster, creating(OFFSETS_TOPIC, 5, false)), Ok(()));
         assert_eq!(cluster.image.partition_count(), 15);
+    }
+
+    #[test]
+    fn a_broker_with_a_short_pool_is_avoided_until_it_registers_more_room() {
+        let cluster = &mut TestCluster::default();
+        let register = |cluster: &mut TestCluster, room: Option<usize>| {
+            let mut features = vec![feature(REPLICAS_FEATURE, 10)];
+            features.extend(room.map(replica_room_feature));
+            cluster.run(Command::RegisterBroker(RegisterBroker { features, ..broker(1) })).unwrap();
+        };
+        let short = Err(ErrorCode::ThrottlingQuotaExceeded);
+        register(cluster, Some(3));
+        assert_eq!(run(cluster, creating("a", 11, false)), FULL);
+        assert_eq!(run(cluster, creating("a", 4, false)), short);
+        assert_eq!(run(cluster, creating("a", 3, false)), Ok(()));
+        let topics = vec![MorePartitions { name: "a".into(), count: 4, assignments: None }];
+        let more = Command::CreatePartitions(CreatePartitions { topics, validate_only: false });
+        assert_eq!(run(cluster, more), short);
+
+        cluster.run(Command::RegisterBroker(broker(2))).unwrap();
+        let create_single = |cluster: &mut TestCluster, name: &str| {
+            let topics = vec![NewTopic { partitions: 6, replication_factor: 1, ..create(name) }];
+            run(cluster, Command::CreateTopics(CreateTopics { topics, validate_only: false }))
+                .unwrap();
+            replicas_on(cluster, 1)
+        };
+        assert_eq!(create_single(cluster, "b"), 3);
+        register(cluster, None);
+        assert!(create_single(cluster, "c") > 3);
     }
 
     #[test]

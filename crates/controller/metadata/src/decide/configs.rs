@@ -261,13 +261,16 @@ fn changed_value(
     Ok(Some(parts.join(",")))
 }
 
-/// A controller of 0.1.4 refuses each change of a resource that has a config which it takes for static.
-fn check_newly_dynamic(image: &Image, configs: &Configs) -> Result<(), CommandError> {
-    let (name, level) =
-        ("transactional.id.expiration.ms", crate::version::TRANSACTIONAL_ID_DELETION);
-    if configs.contains_key(name) && super::features::is_below(image, level) {
-        let text = format!("{name} can change at run time once headwater.version is {level}.");
-        return Err(CommandError::new(ErrorCode::UnsupportedVersion, text));
+/// A controller of 0.1.4 refuses each change of a resource that has a config which it takes for static or unknown.
+pub(super) fn check_newly_dynamic(image: &Image, configs: &Configs) -> Result<(), CommandError> {
+    for (name, level) in [
+        ("transactional.id.expiration.ms", crate::version::TRANSACTIONAL_ID_DELETION),
+        (headwater_types::topics::RETENTION_FROM_ARRIVAL, crate::version::ARRIVALS),
+    ] {
+        if configs.contains_key(name) && super::features::is_below(image, level) {
+            let text = format!("{name} can change at run time once headwater.version is {level}.");
+            return Err(CommandError::new(ErrorCode::UnsupportedVersion, text));
+        }
     }
     Ok(())
 }

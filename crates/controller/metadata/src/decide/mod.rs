@@ -37,7 +37,7 @@ mod topic_changes;
 mod topics;
 mod transition;
 
-pub use capacity::{capacity_features, replica_limit};
+pub use capacity::{capacity_features, replica_limit, replica_room_feature};
 pub use dispatch::{Decision, decide};
 pub use features::check_nodes_support;
 pub use placement::{Placer, is_cordoned};

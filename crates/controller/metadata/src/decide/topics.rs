@@ -44,7 +44,7 @@ pub(super) fn create(
             let resource = ConfigResource::topic(topic.name.as_str());
             check_settings(&before, &resource, plan.state().configs, &Configs::new())?;
             // A violated rule is the better explanation, because the client can act on it.
-            let left = room.after(&topic.name, &plan.partitions).or_else(|full| {
+            let left = room.after(&before, &topic.name, &plan.partitions).or_else(|full| {
                 admission.check(&before, &topic.name, None, plan.state(), context).and(Err(full))
             })?;
             admission.admit_topic(&before, &topic.name, plan.state(), context)?;
@@ -138,6 +138,7 @@ pub(super) fn plan(
     check_new_name(before, &topic.name)?;
     let configs = topic_configs(&topic.name, &topic.configs, context)?;
     tiers::check_level(before, &configs)?;
+    super::configs::check_newly_dynamic(before, &configs)?;
     let partitions = if topic.assignments.is_empty() {
         automatic_partitions(before, topic, context, placer)?
     } else {
