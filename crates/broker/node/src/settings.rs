@@ -15,7 +15,7 @@ use headwater_metadata::image::{
 };
 use headwater_replication::Durability;
 use headwater_settings::topic_rules::TopicRules;
-use headwater_tier::Retention;
+use headwater_tier::{CopyLag, Retention};
 use headwater_types::BrokerId;
 use headwater_types::topics::DELETION_PROTECTION;
 use std::collections::BTreeMap;
@@ -155,6 +155,17 @@ pub(crate) fn retentions(config: &TopicConfig) -> (Retention, Retention) {
     (total, Retention { ms, bytes: local(config.local_retention_bytes, total.bytes) })
 }
 
+/// The delay of a tiered topic's uploads. It never exceeds the local retention, which removes only uploaded segments.
+pub(crate) fn copy_lag(config: &TopicConfig) -> CopyLag {
+    let (_, local) = retentions(config);
+    let within =
+        |lag: i64, kept: Option<u64>| u64::try_from(lag).ok().into_iter().chain(kept).min();
+    CopyLag {
+        ms: within(config.remote_copy_lag_ms, local.ms),
+        bytes: within(config.remote_copy_lag_bytes, local.bytes),
+    }
+}
+
 /// The settings of a topic's logs. Retention is off for a tiered log, because its log start may advance only when the
 /// tiered storage manifest allows it.
 pub(crate) fn log_config(
@@ -176,6 +187,7 @@ pub(crate) fn log_config(
         flush_messages: u64::try_from(config.flush_messages).unwrap_or(u64::MAX),
         flush_ms: u64::try_from(config.flush_ms).unwrap_or(u64::MAX),
         max_message_bytes: unsigned(config.max_message_bytes),
+        max_decompressed_message_bytes: unsigned(config.max_decompressed_message_bytes),
         batch_memory,
         timestamp_type: match config.message_timestamp_type {
             TimestampType::CreateTime => LogTimestampType::CreateTime,

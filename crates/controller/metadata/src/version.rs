@@ -60,6 +60,9 @@ pub const TRANSACTIONAL_ID_DELETION: i16 = 8;
 /// The level from which a leader tells a late follower when its records arrived.
 pub const ARRIVALS: i16 = 8;
 
+/// The level whose nodes know the configs that Kafka 4.4 has added. The cluster upgrades to it when one is first stored.
+pub(crate) const KAFKA_4_4_CONFIGS: i16 = 8;
+
 /// The feature levels that this release supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER_MARK };
 

@@ -102,10 +102,19 @@ pub(crate) fn add_segment(manifest: &mut Manifest, segment: Segment, local: &Loc
 pub(crate) fn next_upload(
     manifest: &Manifest,
     local: &LocalState,
+    now_ms: i64,
 ) -> Option<(Offset, LocalSegment)> {
     let from = manifest.end().next().max(local.start);
     let segment = local.segments.iter().find(|one| one.end.covers(from))?;
-    (segment.end <= local.last_stable && !local.is_copy_disabled).then_some((from, *segment))
+    if segment.end > local.last_stable || local.is_copy_disabled {
+        return None;
+    }
+    let newer = local.segments.iter().filter(|one| one.end > segment.end);
+    let newer_bytes = local.active_bytes + newer.map(|one| one.bytes).sum::<u64>();
+    match local.copy_lag.is_over(segment.modified_ms, newer_bytes, now_ms) {
+        true => Some((from, *segment)),
+        false => None,
+    }
 }
 
 /// The new log start offset after applying retention to the remote and local segments together, or `None` if no segment

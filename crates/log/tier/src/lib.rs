@@ -70,7 +70,9 @@ pub use heartbeat::{
     name_owner,
 };
 pub use index::Index;
-pub use local::{AbortedTxn, Events, LocalLog, LocalSegment, LocalState, Retention, UploadSource};
+pub use local::{
+    AbortedTxn, CopyLag, Events, LocalLog, LocalSegment, LocalState, Retention, UploadSource,
+};
 pub use losses::{Loss, RETENTION_CONFIG, TopicRetention};
 pub use manifest::{BlobDigest, EpochStart, Manifest, RemoteLocation, Segment, TOPIC_ID_CONFIG};
 pub use overlay::{DELETED_BY_ORIGINAL, Overlay};

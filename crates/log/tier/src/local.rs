@@ -32,6 +32,31 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
+/// How long a closed segment waits for its upload (KIP-1241). The first limit that is reached ends the wait, and `None`
+/// is never reached. The default delays nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyLag {
+    /// The time since the segment's last record arrived.
+    pub ms: Option<u64>,
+    /// The size of the newer records.
+    pub bytes: Option<u64>,
+}
+
+impl Default for CopyLag {
+    fn default() -> Self {
+        Self { ms: Some(0), bytes: None }
+    }
+}
+
+impl CopyLag {
+    /// Whether a segment has waited enough. An arrival in the future was dated by a wrong clock, and delays nothing.
+    pub fn is_over(self, arrived_ms: i64, newer_bytes: u64, now_ms: i64) -> bool {
+        let age_ms = u64::try_from(now_ms.saturating_sub(arrived_ms)).unwrap_or(u64::MAX);
+        self.ms.is_some_and(|ms| age_ms >= ms)
+            || self.bytes.is_some_and(|bytes| newer_bytes >= bytes)
+    }
+}
+
 /// The state of a leader's log and topic at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalState {
@@ -59,6 +84,8 @@ pub struct LocalState {
     pub local_retention: Retention,
     /// `remote.log.copy.disable`: whether uploads to the remote tier are turned off.
     pub is_copy_disabled: bool,
+    /// The delay of uploads.
+    pub copy_lag: CopyLag,
     /// Whether the cluster's metadata says that the partition has uploaded a segment. Then its manifest must exist.
     pub has_uploads: bool,
     /// The topic's number of partitions.

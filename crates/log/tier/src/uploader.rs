@@ -398,7 +398,7 @@ impl Uploader {
         if std::mem::take(&mut self.cleans_next) && claim.delete_orphans(store)? {
             return Ok(Work::Done);
         }
-        let Some((from, segment)) = decide::next_upload(&manifest, local) else {
+        let Some((from, segment)) = decide::next_upload(&manifest, local, now_ms) else {
             return Ok(if claim.delete_orphans(store)? { Work::Done } else { Work::Idle });
         };
         self.cleans_next = true;

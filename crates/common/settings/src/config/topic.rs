@@ -46,7 +46,7 @@ configs! {
     String "durability" = "fsync", OneOf(&["fsync", "replicated"]), High, ClusterWide, Works, own:
         "When acks=all counts as done: `fsync` once every in-sync replica has the records on \
          stable storage, `replicated` once every in-sync replica has them in memory, as in Kafka.";
-    Boolean "errors.deadletterqueue.group.enable" = "false", Any, Medium, ClusterWide, Works, own:
+    Boolean "errors.deadletterqueue.group.enable" = "false", Any, Medium, ClusterWide, Works:
         "Let share groups use this topic for their dead letters (KIP-1191).";
     Long "file.delete.delay.ms" = "60000", AtLeast(0), Medium, ClusterWide, Works:
         "How long files of a deleted segment stay on disk, for readers that still hold them.";
@@ -95,6 +95,9 @@ configs! {
     Long "max.compaction.lag.ms" = "9223372036854775807", AtLeast(1), Medium, ClusterWide, Works:
         "A log in which a record has waited for so long is compacted, however little there is to do. \
          The newest records wait until more are written.";
+    Int "max.decompressed.message.bytes" = "2147483639", Between(1, 2147483639), Medium, ClusterWide, Works:
+        "The largest record in a compressed batch, after decompression. A larger one is rejected, and a \
+         stored one stops compaction until the limit is raised.";
     Int "max.message.bytes" = "1048588", AtLeast(0), Medium, ClusterWide, Works:
         "The largest batch that is accepted, as it arrives and as it would be stored.";
     Long "message.timestamp.after.max.ms" = "3600000", AtLeast(0), Medium, ClusterWide, Works:
@@ -119,6 +122,12 @@ configs! {
         "How closely the broker checks produced batches. `full` checks every record, as Kafka does. \
          `header` checks lengths, checksum and header: it costs less CPU, but stores batches that \
          no consumer can read if a producer sends them.";
+    Long "remote.copy.lag.bytes" = "-1", AtLeast(-1), Medium, ClusterWide, Works:
+        "With tiered storage: a delayed segment is uploaded once this many newer bytes follow it; -1 follows \
+         `local.retention.bytes`, and 0 delays nothing.";
+    Long "remote.copy.lag.ms" = "0", AtLeast(-1), Medium, ClusterWide, Works:
+        "With tiered storage: a segment is uploaded this long after its last record arrived; -1 follows \
+         `local.retention.ms`, and 0 delays nothing. Until then only the brokers have its records.";
     Boolean "remote.log.copy.disable" = "false", Any, Medium, ClusterWide, Works:
         "With tiered storage: copy nothing more to the remote tier.";
     Boolean "remote.log.delete.on.disable" = "false", Any, Medium, ClusterWide, Works:

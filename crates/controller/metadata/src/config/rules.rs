@@ -8,7 +8,7 @@ use super::layers::{Layers, Overrides};
 use super::server::ServerConfig;
 use super::table::ConfigTable;
 use super::topic::inherited;
-use super::{protections, tiering};
+use super::{protections, recent, tiering};
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
 use crate::extension::ScramChange;
@@ -62,7 +62,7 @@ impl ConfigRules for TableRules {
             ConfigResourceKind::ClientMetrics => check_client_metrics(configs),
             ConfigResourceKind::Broker => {
                 let scope = BrokerScope::of(&resource.name);
-                validate_broker_configs(scope, configs)
+                validate_broker_configs(scope, &recent::without_stored(configs, existing))
                     .and_then(|()| check_protections(configs, existing))
                     .and_then(|()| check_balancer(scope, configs, existing))
                     .and_then(|()| check_topic_rules(scope, configs, existing))

@@ -55,10 +55,23 @@ pub(super) fn check(
     if config.cleanup_policy.compact {
         return refuse("A compacted topic cannot use tiered storage.");
     }
-    for (unit, local, total) in [
-        ("ms", config.local_retention_ms, config.retention_ms),
-        ("bytes", config.local_retention_bytes, config.retention_bytes),
+    for (unit, lag, local, total) in [
+        ("ms", config.remote_copy_lag_ms, config.local_retention_ms, config.retention_ms),
+        (
+            "bytes",
+            config.remote_copy_lag_bytes,
+            config.local_retention_bytes,
+            config.retention_bytes,
+        ),
     ] {
+        // An inherited lag blocks no change, because the uploader limits it to the local retention.
+        let name = format!("remote.copy.lag.{unit}");
+        let kept = if local == SAME_AS_TOTAL { total } else { local };
+        if wanted.contains_key(name.as_str()) && (0..lag).contains(&kept) {
+            let why =
+                format!("Value must not exceed local.retention.{unit} (effective value: {kept})");
+            return Err(ConfigProblem::invalid_value(&name, lag, &why));
+        }
         if local == SAME_AS_TOTAL || local == total {
             continue;
         }
@@ -106,6 +119,16 @@ mod tests {
             ("local.retention.ms=5 retention.ms=-1", ""),
             ("local.retention.ms=6 retention.ms=5", "local.retention.ms (6) must not"),
             ("local.retention.bytes=-1 retention.bytes=5", "local.retention.bytes (-1) must not"),
+            ("remote.copy.lag.ms=5 local.retention.ms=5 remote.copy.lag.bytes=9", ""),
+            ("remote.copy.lag.ms=-1 retention.ms=5", ""),
+            (
+                "remote.copy.lag.ms=6 retention.ms=5",
+                "Invalid value 6 for configuration remote.copy.lag.ms",
+            ),
+            (
+                "remote.copy.lag.bytes=6 local.retention.bytes=5",
+                "Invalid value 6 for configuration remote",
+            ),
             ("cleanup.policy=delete,compact", "A compacted topic"),
             ("remote.log.copy.disable=true", ""),
             ("remote.log.copy.disable=true local.retention.ms=5", "With remote.log.copy.disable"),

@@ -125,6 +125,8 @@ typed_config! {
         /// How long a tiered topic keeps segments on the local disk. -2 means the same value as `retention.ms`.
         local_retention_ms: i64 = "local.retention.ms";
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms";
+        /// The largest record in a compressed batch, without its length field.
+        max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes";
         /// The largest batch, as stored, with its 12 bytes of log overhead.
         max_message_bytes: i32 = "max.message.bytes";
         /// How far a record's timestamp may be ahead of the broker's clock.
@@ -137,6 +139,10 @@ typed_config! {
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms";
         min_insync_replicas: i32 = "min.insync.replicas";
         preallocate: bool = "preallocate";
+        /// -1 means the same value as the local size limit.
+        remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes";
+        /// -1 means the same value as the local retention time.
+        remote_copy_lag_ms: i64 = "remote.copy.lag.ms";
         remote_log_copy_disable: bool = "remote.log.copy.disable";
         remote_log_delete_on_disable: bool = "remote.log.delete.on.disable";
         remote_storage_enable: bool = "remote.storage.enable";
@@ -213,6 +219,7 @@ pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerSynonym] {
         "local.retention.bytes" => const { &[same("log.local.retention.bytes")] },
         "local.retention.ms" => const { &[same("log.local.retention.ms")] },
         "max.compaction.lag.ms" => const { &[same("log.cleaner.max.compaction.lag.ms")] },
+        "max.decompressed.message.bytes" => const { &[same("max.decompressed.message.bytes")] },
         "max.message.bytes" => const { &[same("message.max.bytes")] },
         "message.timestamp.after.max.ms" => const { &[same("log.message.timestamp.after.max.ms")] },
         "message.timestamp.before.max.ms" => {
@@ -224,6 +231,8 @@ pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerSynonym] {
         "min.insync.replicas" => const { &[same("min.insync.replicas")] },
         "preallocate" => const { &[same("log.preallocate")] },
         "record.validation" => const { &[same("record.validation")] },
+        "remote.copy.lag.bytes" => const { &[same("log.remote.copy.lag.bytes")] },
+        "remote.copy.lag.ms" => const { &[same("log.remote.copy.lag.ms")] },
         "retention.bytes" => const { &[same("log.retention.bytes")] },
         "retention.ms" => RETENTION,
         "segment.bytes" => const { &[same("log.segment.bytes")] },

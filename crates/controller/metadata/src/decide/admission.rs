@@ -6,7 +6,7 @@
 use super::configs::ElectionRules;
 use super::{DecideContext, Emitter, check_nodes_support, features};
 use crate::command::{CommandError, ItemResult};
-use crate::config::ConfigTable;
+use crate::config::{ConfigTable, sets_recent};
 use crate::image::{
     ConfigResource, Configs, Image, MIN_IN_SYNC_UNSET, TopicImage, default_min_in_sync,
 };
@@ -59,7 +59,7 @@ impl Admission {
         new: TopicState<'_>,
         context: &DecideContext<'_>,
     ) -> ItemResult<()> {
-        check_level(image, new.configs)?;
+        check_level(image, new.configs, &Configs::new())?;
         self.check(image, name, None, new, context)?;
         self.add_to_totals(image, name, new.partitions)
     }
@@ -72,7 +72,7 @@ impl Admission {
         new: TopicState<'_>,
         context: &DecideContext<'_>,
     ) -> ItemResult<()> {
-        check_level(image, new.configs)?;
+        check_level(image, new.configs, &old.configs)?;
         self.check(image, &old.name, Some(TopicState::of(old)), new, context)?;
         match new.partitions > old.partition_count() {
             true => self.add_to_totals(image, &old.name, new.partitions),
@@ -187,12 +187,27 @@ fn has_guard(configs: &Configs) -> bool {
     !value(TOPIC_RULES).is_empty() || value(DELETION_PROTECTION).eq_ignore_ascii_case("true")
 }
 
-/// Fails if `configs` have rules or protection while a node is too old to enforce them.
-pub(super) fn check_level(image: &Image, configs: &Configs) -> ItemResult<()> {
-    if has_guard(configs) { check_nodes_support(image, version::RULES) } else { Ok(()) }
+/// The level whose nodes enforce `configs`, if older ones would not.
+fn needed_level(configs: &Configs, existing: &Configs) -> Option<i16> {
+    if sets_recent(configs, existing) {
+        Some(version::KAFKA_4_4_CONFIGS)
+    } else if has_guard(configs) {
+        Some(version::RULES)
+    } else {
+        None
+    }
 }
 
-/// Raises `headwater.version` if `configs` have rules or protection, so that no older node can join and ignore them.
-pub(super) fn require_level(out: &mut Emitter, configs: &Configs) -> Result<(), CommandError> {
-    if has_guard(configs) { features::require(out, version::RULES) } else { Ok(()) }
+/// Fails while a node is too old to enforce `configs`.
+pub(super) fn check_level(image: &Image, configs: &Configs, existing: &Configs) -> ItemResult<()> {
+    needed_level(configs, existing).map_or(Ok(()), |level| check_nodes_support(image, level))
+}
+
+/// Raises `headwater.version` if `configs` need it, so that no older node can join and ignore them.
+pub(super) fn require_level(
+    out: &mut Emitter,
+    configs: &Configs,
+    existing: &Configs,
+) -> Result<(), CommandError> {
+    needed_level(configs, existing).map_or(Ok(()), |level| features::require(out, level))
 }

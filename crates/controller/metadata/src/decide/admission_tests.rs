@@ -320,6 +320,42 @@ fn rules_and_protection_wait_until_all_nodes_enforce_them() {
 }
 
 #[test]
+fn the_configs_of_kafka_4_4_wait_until_all_nodes_know_them() {
+    let (limit, level) = ("max.decompressed.message.bytes", version::KAFKA_4_4_CONFIGS);
+    let group = ConfigResource { kind: crate::image::ConfigResourceKind::Group, name: "g".into() };
+    let changes = [
+        None,
+        Some((ConfigResource::topic("open"), "remote.copy.lag.ms", "5")),
+        Some((ConfigResource::all_brokers(), limit, "5")),
+        Some((group, "streams.assignor.name", "sticky")),
+    ];
+    for max_level in [level - 1, level] {
+        for change in changes.clone() {
+            let mut cluster = Cluster { state: TestCluster::default(), ..Cluster::start(&[]) };
+            let features = vec![(version::FEATURE.into(), version::FIRST)];
+            let start = InitializeCluster { cluster_id: "c".into(), features };
+            cluster.state.run(Command::InitializeCluster(start)).unwrap();
+            let range = FeatureRange { min_level: version::FIRST, max_level };
+            let one =
+                RegisterBroker { features: vec![(version::FEATURE.into(), range)], ..broker(1) };
+            cluster.state.run(Command::RegisterBroker(one)).unwrap();
+            cluster.create(topic("open", 1, &[])).unwrap();
+            let outcome = match change {
+                Some((resource, name, value)) => {
+                    cluster.change(resource, name, ConfigOp::Set, value)
+                }
+                None => cluster.create(topic("t", 1, &[(limit, "5")])),
+            };
+            let expected = match max_level == level {
+                true => (Ok(()), level),
+                false => (Err("UnsupportedVersion".to_owned()), version::FIRST),
+            };
+            assert_eq!((outcome, cluster.state.image.feature_level(version::FEATURE)), expected);
+        }
+    }
+}
+
+#[test]
 fn a_service_reads_the_nearest_allowed_value_from_a_refusal() {
     for (rule, own, nearest) in [
         ("*:retention.ms=..2592000000", "-1", Some("2592000000")),

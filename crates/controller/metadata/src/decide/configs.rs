@@ -121,7 +121,7 @@ fn alter_all(
                     &existing,
                 )?;
                 tiers::check_level(out.image(), &planned.configs)?;
-                admission::check_level(out.image(), &planned.configs)?;
+                admission::check_level(out.image(), &planned.configs, &existing)?;
                 check_newly_dynamic(out.image(), &planned.configs)?;
                 if resource.kind == ConfigResourceKind::Topic
                     && let Some(topic) = out.image().topic_named(&resource.name)
@@ -139,7 +139,7 @@ fn alter_all(
         };
         match outcome {
             Ok((existing, planned)) => {
-                admission::require_level(out, &planned.configs)?;
+                admission::require_level(out, &planned.configs, &existing)?;
                 emit_changes(out, resource, &existing, &planned)?;
                 if resource.kind == ConfigResourceKind::Topic {
                     tiers::handle_config_change(out, &resource.name, context)?;

@@ -422,7 +422,7 @@ pub(super) fn emit_records(
     configs: &Configs,
     partitions: &[PartitionImage],
 ) -> Result<(), CommandError> {
-    admission::require_level(out, configs)?;
+    admission::require_level(out, configs, &Configs::new())?;
     out.emit(Kind::Topic(TopicRecord { topic_id: Some(id.into()), name: name.to_owned() }))?;
     for (name, value) in configs {
         out.emit(Kind::Config(ConfigRecord {

@@ -8,7 +8,7 @@ use crate::partition::lifecycle::role_of;
 use crate::partition::phase::{OpenLog, Phase};
 use crate::partition::{Partition, State};
 use crate::replication::replica_session::Urgency;
-use crate::settings::retentions;
+use crate::settings::{copy_lag, retentions};
 use bytes::Bytes;
 use headwater_log::{ChangeError, Log, ReadLimit, ReadSlice};
 use headwater_metadata::config::TopicConfig;
@@ -116,6 +116,7 @@ impl Partition {
             retention_by_timestamp: state.config.retention_by_timestamp,
             local_retention,
             is_copy_disabled: state.config.remote_log_copy_disable,
+            copy_lag: copy_lag(&state.config),
             has_uploads: tier.has_uploads,
             events: Events {
                 unclean_epoch: self.broker.tier_slot.unclean_epoch(self.id),

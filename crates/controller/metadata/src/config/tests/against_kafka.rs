@@ -4,7 +4,7 @@ use crate::config::{ConfigSpec, ConfigTable, DefaultValue, UpdateMode, reference
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const KAFKA_CONFIGS: &str = include_str!("../fixtures/kafka-4.3.1.txt");
+const KAFKA_CONFIGS: &str = include_str!("../fixtures/kafka-4.4.0.txt");
 
 /// The settings whose defaults deliberately differ from Kafka's, with Headwater's values.
 const OUR_DEFAULTS: &[(&str, &str)] = &[
@@ -65,7 +65,7 @@ fn the_table_has_all_of_kafkas_configs() {
         kafkas += 1;
     }
     assert_eq!(ours.len(), kafkas, "nothing but Kafka's rows and our own");
-    assert_eq!(kafkas, 34 + 363 + 17 + 3);
+    assert_eq!(kafkas, 38 + 382 + 27 + 3);
 }
 
 #[test]
