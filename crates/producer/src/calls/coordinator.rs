@@ -39,6 +39,9 @@ const ADD_VERSIONS: RangeInclusive<i16> = 0..=3;
 /// The first version of EndTxn and TxnOffsetCommit that uses transaction protocol V2.
 const TRANSACTION_V2_FROM: i16 = 5;
 
+/// The last version of TxnOffsetCommit that names topics. Later ones have topic ids.
+const OFFSETS_BY_NAME_UNTIL: i16 = 5;
+
 const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
 
 /// The pause before the first retries, in ms, while the coordinator is still writing transaction markers.
@@ -232,7 +235,9 @@ impl<B: Brokers> Coordinator<B> {
             topics: topics.collect(),
             ..Default::default()
         };
-        let response = self.call(Some(&member.group), &request, self.versions(), |response| {
+        let (first, last) = self.versions().into_inner();
+        let versions = first..=last.min(OFFSETS_BY_NAME_UNTIL);
+        let response = self.call(Some(&member.group), &request, versions, |response| {
             most_severe_code(
                 response
                     .topics
