@@ -6,6 +6,7 @@
 
 mod failures;
 mod fake;
+mod misrouting;
 mod sessions;
 mod sweeps;
 mod tcp;

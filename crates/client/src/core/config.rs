@@ -44,6 +44,9 @@ pub struct ClientConfig {
     pub backoff: BackoffPolicy,
     /// The backoff between attempts to connect to a broker.
     pub reconnect_backoff: BackoffPolicy,
+    /// `metadata.cluster.check.enable`: whether a broker must confirm the cluster id and node id that the metadata gives
+    /// for its address (KIP-1242). Bootstrap servers, and brokers before Kafka 4.4, are not checked.
+    pub checks_brokers: bool,
     /// The seed for backoff jitter. With `None` a random seed is used.
     pub seed: Option<u64>,
 }
@@ -66,6 +69,7 @@ impl ClientConfig {
             unknown_attempts_max: 4,
             backoff: BackoffPolicy::default(),
             reconnect_backoff: BackoffPolicy::RECONNECT,
+            checks_brokers: true,
             seed: None,
         }
     }

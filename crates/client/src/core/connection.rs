@@ -11,7 +11,7 @@ use super::codec::{body_of, correlation_id, encode_request};
 use super::error::{ConnectionError, SendError};
 use super::inbox::Inbox;
 use super::limits;
-use super::negotiation::{Negotiation, Step};
+use super::negotiation::{ExpectedBroker, Negotiation, Step};
 use super::versions::{BrokerVersions, Unsupported, VersionRange};
 use bytes::{Bytes, BytesMut};
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
@@ -143,9 +143,21 @@ pub struct Connection<T> {
 impl<T> Connection<T> {
     /// A connection over a newly opened socket. Its ApiVersions request is already in the output.
     pub fn new(config: ConnectionConfig, now_ms: u64) -> Self {
+        Self::expecting(None, config, now_ms)
+    }
+
+    /// Like [`Connection::new`], but the connection fails if a broker other than `expected` responds.
+    pub(crate) fn expecting(
+        expected: Option<ExpectedBroker>,
+        config: ConnectionConfig,
+        now_ms: u64,
+    ) -> Self {
         let mut connection = Self {
             inbox: Inbox::new(config.response_bytes_max),
-            phase: Phase::Negotiating { negotiation: Negotiation::new(), started_ms: now_ms },
+            phase: Phase::Negotiating {
+                negotiation: Negotiation::new(expected),
+                started_ms: now_ms,
+            },
             in_flight: VecDeque::new(),
             next_correlation_id: 0,
             outbox: Vec::new(),
@@ -373,7 +385,7 @@ impl<T> Connection<T> {
         let deadline_ms = started_ms.saturating_add(self.config.negotiation_timeout_ms);
         let timeout_ms = deadline_ms.saturating_sub(now_ms);
         let request =
-            Negotiation::request(&self.config.software_name, &self.config.software_version);
+            negotiation.request(&self.config.software_name, &self.config.software_version);
         let options = SendOptions { version, timeout_ms };
         if let Err(error) = self.push_request::<ApiVersionsRequest>(now_ms, &request, options, None)
         {

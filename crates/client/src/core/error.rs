@@ -129,11 +129,15 @@ pub enum ConnectionError {
     },
 }
 
+/// The ApiVersions error of a broker that is not the expected one (KIP-1242).
+const OTHER_BROKER: i16 = ErrorCode::RebootstrapRequired.code();
+
 impl ConnectionError {
     /// Classifies the error by whether a retry on a new connection may succeed.
     pub fn disposition(&self) -> Disposition {
         match self {
             Self::TimedOut { .. } | Self::ClosedByPeer | Self::Io { .. } => Disposition::Retriable,
+            Self::NegotiationRefused { code: OTHER_BROKER } => Disposition::Retriable,
             Self::Frame(_)
             | Self::MalformedHeader { .. }
             | Self::WrongCorrelation { .. }
@@ -158,6 +162,9 @@ impl ConnectionError {
             Self::Tls { remedy, .. } | Self::Login { remedy, .. } => Some(remedy),
             Self::ClosedByPeer => Some(
                 "a broker closes a connection when the listener expects TLS or SASL, or when a request is too large; its log says which",
+            ),
+            Self::NegotiationRefused { code: OTHER_BROKER } => Some(
+                "another broker has this address; check advertised.listeners, or set metadata.cluster.check.enable=false behind a proxy that changes ids",
             ),
             Self::NoCommonApiVersions { .. } | Self::NegotiationRefused { .. } => {
                 Some("Kafka 2.1 or newer is needed")

@@ -39,6 +39,8 @@ mod window;
 
 pub(crate) use coordinator::{coordinator_requests, coordinators_found};
 pub(crate) use exports::*;
+#[cfg(feature = "net")]
+pub(crate) use negotiation::ExpectedBroker;
 pub(crate) use operation::{Action, CallId, RunPolicy};
 #[cfg(feature = "net")]
 pub(crate) use operation::{controller_advice, key_result, single_key};

@@ -3,6 +3,8 @@
 //! The client sends its newest ApiVersions. A broker that does not support that version responds in the layout of
 //! version 0, with UNSUPPORTED_VERSION and its supported range (KIP-511). The client then retries once, within that
 //! range.
+//!
+//! If the request names a cluster and a node, any other broker responds with REBOOTSTRAP_REQUIRED (KIP-1242).
 
 use super::codec::{DecodedApiVersions, decode_api_versions};
 use super::error::ConnectionError;
@@ -11,7 +13,7 @@ use bytes::Bytes;
 use headwater_protocol::Request;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_protocol::wire::Str;
-use headwater_types::ErrorCode;
+use headwater_types::{BrokerId, ErrorCode};
 
 /// The next step after an ApiVersions response.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,16 +24,28 @@ pub(super) enum Step {
     Agreed(BrokerVersions),
 }
 
+/// The broker that the metadata places at a connection's address.
+#[derive(Clone, Debug)]
+pub(crate) struct ExpectedBroker {
+    pub cluster_id: Str,
+    pub id: BrokerId,
+}
+
 /// A negotiation in progress.
 #[derive(Debug)]
 pub(super) struct Negotiation {
     version: i16,
     downgraded: bool,
+    expected: Option<ExpectedBroker>,
 }
 
 impl Negotiation {
-    pub(super) fn new() -> Self {
-        Self { version: *<ApiVersionsRequest as Request>::VERSIONS.end(), downgraded: false }
+    pub(super) fn new(expected: Option<ExpectedBroker>) -> Self {
+        Self {
+            version: *<ApiVersionsRequest as Request>::VERSIONS.end(),
+            downgraded: false,
+            expected,
+        }
     }
 
     /// The version of the next ApiVersions request.
@@ -41,10 +55,12 @@ impl Negotiation {
 
     /// Builds the ApiVersions request from the client software's `name` and `version`. Send it with the API version
     /// from [`Negotiation::version`].
-    pub(super) fn request(name: &Str, version: &Str) -> ApiVersionsRequest {
+    pub(super) fn request(&self, name: &Str, version: &Str) -> ApiVersionsRequest {
         ApiVersionsRequest {
             client_software_name: name.clone(),
             client_software_version: version.clone(),
+            cluster_id: self.expected.as_ref().map(|broker| broker.cluster_id.clone()),
+            node_id: self.expected.as_ref().map_or(-1, |broker| broker.id.0),
             ..Default::default()
         }
     }

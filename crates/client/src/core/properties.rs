@@ -32,6 +32,10 @@ pub const CLIENT_SETTINGS: &[(&str, SetClient)] = &[
         config.connection.idle_ms_max = idle_ms(value)?;
         Ok(())
     }),
+    ("metadata.cluster.check.enable", |config, value| {
+        config.checks_brokers = value.to_ascii_lowercase().parse().map_err(|_| "true or false")?;
+        Ok(())
+    }),
     ("reconnect.backoff.ms", |config, value| {
         number(value).map(|ms| config.reconnect_backoff.initial_ms = ms)
     }),
@@ -45,6 +49,7 @@ pub const CLIENT_SETTINGS: &[(&str, SetClient)] = &[
 /// Java client settings that have no effect here. Each is paired with the value that matches this client's fixed
 /// behaviour; any other value causes a warning.
 const IGNORED_SETTINGS: &[(&str, &str)] = &[
+    ("bootstrap.resolve.timeout.ms", ""),
     ("client.dns.lookup", "use_all_dns_ips"),
     ("enable.metrics.push", "false"),
     ("metadata.recovery.rebootstrap.trigger.ms", ""),
@@ -197,8 +202,9 @@ mod tests {
     use super::*;
     use crate::core::BackoffPolicy;
 
-    /// `AdminClientConfig.configNames()` of Apache Kafka 4.3.1, less `ssl.*` and `sasl.*`.
-    const JAVA_4_3: &str = "
+    /// `AdminClientConfig.configNames()` of Apache Kafka 4.4.0, less `ssl.*` and `sasl.*`.
+    const JAVA_4_4: &str = "
+        bootstrap.resolve.timeout.ms metadata.cluster.check.enable
         bootstrap.controllers bootstrap.servers client.dns.lookup client.id config.providers
         connections.max.idle.ms default.api.timeout.ms enable.metrics.push metadata.max.age.ms
         metadata.recovery.rebootstrap.trigger.ms metadata.recovery.strategy metric.reporters
@@ -209,7 +215,7 @@ mod tests {
 
     #[test]
     fn every_name_of_javas_client_is_known() {
-        for name in JAVA_4_3.split_whitespace() {
+        for name in JAVA_4_4.split_whitespace() {
             let outcome = ClientConfig::from_properties([(name, "1")]);
             assert!(!matches!(outcome, Err(ConfigError::Unknown { .. })), "{name}");
         }

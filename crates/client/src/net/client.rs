@@ -13,7 +13,7 @@ use crate::calls::erased::{Erased, ErasedResults, Indexed};
 use crate::calls::{self, BoxFuture, Brokers, Peer};
 use crate::core::{
     Address, AdminError, Backoff, Broker, CallError, ClientConfig, Cluster, Destination,
-    MetadataRequestFor, Operation, Repeats, Route,
+    ExpectedBroker, MetadataRequestFor, Operation, Repeats, Route,
 };
 use headwater_protocol::Request;
 use headwater_types::BrokerId;
@@ -250,7 +250,8 @@ impl Client {
         let connection = config.of_connection();
         let timeout = config.connect_timeout_after(opening.backoff.failures());
         let (stats, siblings) = (self.meter().broker(id), &self.inner.common.siblings);
-        let owner = Owner { stats: Arc::clone(&stats), siblings: Arc::clone(siblings) };
+        let expected = self.expected_at(id, address);
+        let owner = Owner { stats: Arc::clone(&stats), siblings: Arc::clone(siblings), expected };
         let mut opened =
             Connection::open_for(owner, transport, address, id, connection, timeout).await;
         if let Ok(connection) = &opened
@@ -283,6 +284,17 @@ impl Client {
                 Err(error)
             }
         }
+    }
+
+    /// The broker that must respond at `address`. Another one counts as a failure to connect, so the client learns
+    /// nothing from a cluster that has taken over the address. A bootstrap server is never checked, because it defines
+    /// the cluster, also after a cut-over.
+    fn expected_at(&self, id: Option<BrokerId>, address: &Address) -> Option<ExpectedBroker> {
+        let config = self.config();
+        if !config.checks_brokers || config.bootstrap.contains(address) {
+            return None;
+        }
+        Some(ExpectedBroker { cluster_id: self.cluster().cluster_id()?.into(), id: id? })
     }
 
     fn slot(&self, peer: Peer) -> Arc<Slot> {

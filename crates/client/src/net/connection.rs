@@ -65,6 +65,8 @@ impl Waiter {
 pub(super) struct Owner {
     pub stats: Arc<BrokerStats>,
     pub siblings: Arc<Siblings>,
+    /// The only broker that may respond, if the owner knows it.
+    pub expected: Option<core::ExpectedBroker>,
 }
 
 struct State {
@@ -144,8 +146,11 @@ impl Connection {
         config: ConnectionConfig,
         connect_timeout: Duration,
     ) -> Result<Self, CallError> {
-        let owner =
-            Owner { stats: Arc::new(BrokerStats::new(Arc::default())), siblings: Arc::default() };
+        let owner = Owner {
+            stats: Arc::new(BrokerStats::new(Arc::default())),
+            siblings: Arc::default(),
+            expected: None,
+        };
         Self::open_for(owner, transport, address, id, config, connect_timeout).await
     }
 
@@ -185,7 +190,7 @@ impl Connection {
             write_side: Mutex::new(WriteSide { writer: Some(writer), unwritten: VecDeque::new() }),
             permits: Arc::new(Semaphore::new(config.in_flight_max)),
             state: Mutex::new(State {
-                core: core::Connection::new(config, 0),
+                core: core::Connection::expecting(owner.expected.clone(), config, 0),
                 timer_ms: 0,
                 login_due_ms: if logs_in { 0 } else { u64::MAX },
                 has_responded: false,
@@ -444,7 +449,7 @@ impl Shared {
 
     /// Counts a request that failed. The first one also reports the broken connection, before any caller can retry.
     fn record_failed_request(&self, error: &ConnectionError) {
-        let Owner { stats, siblings } = &self.owner;
+        let Owner { stats, siblings, .. } = &self.owner;
         stats.failed_requests.fetch_add(1, Relaxed);
         if std::mem::replace(&mut self.state.lock().has_failed_request, true) {
             return;

@@ -302,14 +302,15 @@ mod tests {
 
     #[test]
     fn every_name_of_javas_client_is_known() {
-        for name in JAVA_4_3.split_whitespace() {
+        for name in JAVA_4_4.split_whitespace() {
             let outcome = read([(name, "1")]);
             assert!(!matches!(outcome, Err(ConfigError::Unknown { .. })), "{name}");
         }
     }
 
-    /// `ConsumerConfig.configNames()` of Apache Kafka 4.3.1, without `ssl.*` and `sasl.*`.
-    const JAVA_4_3: &str = "
+    /// `ConsumerConfig.configNames()` of Apache Kafka 4.4.0, without `ssl.*` and `sasl.*`.
+    const JAVA_4_4: &str = "
+        bootstrap.resolve.timeout.ms metadata.cluster.check.enable
         allow.auto.create.topics auto.commit.interval.ms auto.offset.reset bootstrap.servers
         check.crcs client.dns.lookup client.id client.rack config.providers connections.max.idle.ms
         default.api.timeout.ms enable.auto.commit enable.metrics.push exclude.internal.topics

@@ -86,6 +86,8 @@ pub struct ProducerConfig {
     /// `socket.connection.setup.timeout.max.ms`: the cap on the connect timeout, which doubles with each consecutive
     /// failure.
     pub connect_timeout_max: Duration,
+    /// `metadata.cluster.check.enable`: whether a broker must confirm its cluster id and node id (KIP-1242).
+    pub checks_brokers: bool,
     /// `connections.max.idle.ms`: how long a connection may be idle before it is closed;
     /// [`Duration::MAX`] leaves it open.
     pub connection_idle_max: Duration,
@@ -134,6 +136,7 @@ impl ProducerConfig {
             block_max: Duration::from_secs(60),
             connect_timeout: Duration::from_secs(10),
             connect_timeout_max: Duration::from_secs(30),
+            checks_brokers: true,
             connection_idle_max: Duration::from_millis(IDLE_MS_MAX),
             backoff: BackoffPolicy::default(),
             reconnect_backoff: BackoffPolicy::RECONNECT,

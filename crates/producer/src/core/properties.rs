@@ -26,6 +26,7 @@ const KEYS: [&str; 31] = [
     "max.block.ms",
     "max.in.flight.requests.per.connection",
     "max.request.size",
+    "metadata.cluster.check.enable",
     "metadata.max.age.ms",
     "metadata.max.idle.ms",
     "partitioner.adaptive.partitioning.enable",
@@ -45,8 +46,14 @@ const KEYS: [&str; 31] = [
 ];
 
 /// Java client settings that do not apply here. They are accepted so that existing files work unchanged.
-const IGNORED_SETTINGS: &[&str] =
-    &["auto.include.jmx.reporter", "key.serializer", "transaction.timeout.ms", "value.serializer"];
+const IGNORED_SETTINGS: &[&str] = &[
+    "auto.include.jmx.reporter",
+    "buffer.memory.allocation.strategy",
+    "client.rack",
+    "key.serializer",
+    "transaction.timeout.ms",
+    "value.serializer",
+];
 
 /// Parses the text of a `producer.properties` file, and passes its entries to [`ProducerConfig::from_properties`].
 ///
@@ -178,6 +185,7 @@ impl ProducerConfig {
             "partitioner.availability.timeout.ms" => {
                 self.availability_timeout = setting.millis()?
             }
+            "metadata.cluster.check.enable" => self.checks_brokers = setting.boolean()?,
             "partitioner.ignore.keys" => self.ignore_keys = setting.boolean()?,
             "reconnect.backoff.max.ms" => self.reconnect_backoff.max_ms = setting.number()?,
             "reconnect.backoff.ms" => self.reconnect_backoff.initial_ms = setting.number()?,
@@ -202,6 +210,10 @@ impl ProducerConfig {
                 return Err(setting.not_supported(
                     "Java's classes cannot be loaded; ProducerConfig::partitioner takes one in Rust",
                 ));
+            }
+            "partitioner.rack.aware" if setting.boolean() == Ok(false) => {}
+            "partitioner.rack.aware" => {
+                return Err(setting.not_supported("the partitioner does not know racks"));
             }
             _ if IGNORED_SETTINGS.contains(&key) => {}
             _ => {
@@ -339,14 +351,16 @@ mod tests {
 
     #[test]
     fn every_name_of_javas_client_is_known() {
-        for name in JAVA_4_3.split_whitespace() {
+        for name in JAVA_4_4.split_whitespace() {
             let taken = ProducerConfig::new("h:1").set(name, "1");
             assert!(!matches!(taken, Err(ConfigError::Unknown { .. })), "{name}");
         }
     }
 
-    /// `ProducerConfig.configNames()` of Apache Kafka 4.3.1, less `ssl.*` and `sasl.*`.
-    const JAVA_4_3: &str = "
+    /// `ProducerConfig.configNames()` of Apache Kafka 4.4.0, less `ssl.*` and `sasl.*`.
+    const JAVA_4_4: &str = "
+        bootstrap.resolve.timeout.ms metadata.cluster.check.enable
+        buffer.memory.allocation.strategy client.rack partitioner.rack.aware
         acks batch.size bootstrap.servers buffer.memory client.dns.lookup client.id
         compression.gzip.level compression.lz4.level compression.type compression.zstd.level
         config.providers connections.max.idle.ms delivery.timeout.ms enable.idempotence

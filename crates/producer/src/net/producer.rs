@@ -141,6 +141,7 @@ impl Producer {
             },
             connect_timeout: config.connect_timeout,
             connect_timeout_max: config.connect_timeout_max,
+            checks_brokers: config.checks_brokers,
             request_timeout: config.request_timeout,
             backoff: config.backoff,
             reconnect_backoff: config.reconnect_backoff,

@@ -31,7 +31,8 @@ impl Operation for DeleteGroups {
         _version: i16,
     ) -> Answers<Self> {
         let each = response.results.iter().map(|result| {
-            key_result(self, result.group_id.to_string(), result.error_code, None, ())
+            let message = result.error_message.as_deref();
+            key_result(self, result.group_id.to_string(), result.error_code, message, ())
         });
         each.collect()
     }
