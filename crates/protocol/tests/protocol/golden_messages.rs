@@ -1,4 +1,4 @@
-//! Frames of Apache Kafka 4.3.1: every request and response at every version, written by its own
+//! Frames of Apache Kafka 4.4.0: every request and response at every version, written by its own
 //! generated classes, must be read whole and written again byte for byte.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
@@ -8,7 +8,7 @@ use headwater_protocol::wire::{Reader, Writer};
 use headwater_protocol::{ApiKey, Message, for_each_api, messages};
 use std::collections::BTreeSet;
 
-const FRAMES: &str = include_str!("../golden/messages-kafka-4.3.1.txt");
+const FRAMES: &str = include_str!("../golden/messages-kafka-4.4.0.txt");
 
 fn survives<T: Message>(bytes: &Bytes, version: i16) {
     let mut reader = Reader::new(bytes.clone());
