@@ -19,6 +19,7 @@ mod metadata;
 mod protection;
 mod records;
 mod security;
+mod settings;
 mod shares;
 pub mod support;
 mod unused;

@@ -4,7 +4,8 @@ use super::findings::{Findings, Side};
 use super::takeover::{self, Verdict};
 use super::topics::{self, TopicAction};
 use super::{
-    Pass, cluster_id, configs, fence, offsets, recovery, security, split_outcomes, unused,
+    Pass, brokers, cluster_id, configs, fence, group_configs, offsets, recovery, security,
+    split_outcomes, unused,
 };
 use crate::addresses::KnownBrokers;
 use crate::config::{Config, connect, connect_locally};
@@ -128,8 +129,13 @@ pub(crate) async fn probe(
     configs::read(&pass, names, true, &mut findings).await;
     let none = Arc::default();
     offsets::read_source(&pass, &none, false, &mut findings).await;
-    if security::read_acls(&pass, &mut findings).await.is_some_and(|acls| !acls.is_empty()) {
-        check_own_principal(&pass, &mut findings);
+    group_configs::check(&pass, &mut findings).await;
+    brokers::check(&pass, &mut findings).await;
+    if let Some(acls) = security::read_acls(&pass, &mut findings).await {
+        brokers::compare_access(&pass, &mut findings).await;
+        if !acls.is_empty() {
+            check_own_principal(&pass, &mut findings);
+        }
     }
     security::read_quotas(&pass, &mut findings).await;
     security::check_users(&pass, &mut findings).await;

@@ -73,6 +73,7 @@ pub(super) async fn run(
     let (none, mut updates) = (Offsets::new(), Vec::new());
     for (name, theirs) in groups {
         let ours = ours.get(&name).unwrap_or(&none);
+        report_repeated(&name, &theirs, ends, mode, findings);
         let (is_active, is_reverse) = (active.contains(&name), pass.mirror.settings.is_reverse());
         let (compared, starts) = changes(theirs, ours, ends, is_active, is_reverse);
         report(&name, &compared, mode, findings);
@@ -88,6 +89,36 @@ pub(super) async fn run(
         let error = split_outcomes(pass.local.alter_share_group_offsets(&name, starts).await).1;
         check(Side::Local, "set the offsets of share groups", error, findings);
     }
+}
+
+/// Tells how many completed records a group would get again. No request reveals which ones they are.
+fn report_repeated(
+    group: &str,
+    source: &Offsets,
+    ends: &EndOffsets,
+    mode: Mode,
+    findings: &mut Findings,
+) {
+    let count = repeated(source, ends);
+    if count > 0 && mode == Mode::Compare {
+        let text = format!(
+            "Share group '{group}' has completed up to {count} records above its start offsets, and gets them again \
+             here. To avoid that, let it finish its lag at the source."
+        );
+        findings.warn(finding::UNSUPPORTED, group, text);
+    }
+}
+
+fn repeated(source: &Offsets, ends: &EndOffsets) -> i64 {
+    let mut count: i64 = 0;
+    for (key, offset) in source {
+        if let (Some(start), Some(lag @ 1..), Some(end)) =
+            (offset.start, offset.lag, end_of(ends, key))
+        {
+            count = count.saturating_add(end.saturating_sub(start).saturating_sub(lag).max(0));
+        }
+    }
+    count
 }
 
 /// Whether a share group member has fetched from the partition since its start offset was last set.
@@ -202,9 +233,10 @@ mod tests {
     #[test]
     fn a_group_without_lag_starts_at_the_end() {
         let ends: EndOffsets = [("jobs".to_owned(), vec![50])].into();
-        for (lag, start) in [(Some(0), 50), (Some(1), 0), (None, 0)] {
+        for (lag, start, again) in [(Some(0), 50, 0), (Some(1), 0, 49), (None, 0, 0)] {
             let mut source = offsets(&[(0, Some(0), Some(2))]);
             source.get_mut(&key(0)).unwrap().lag = lag;
+            assert_eq!(repeated(&source, &ends), again);
             let (_, starts) = changes(source, &Offsets::new(), &ends, false, false);
             assert_eq!(starts, [(key(0), start)].into());
         }

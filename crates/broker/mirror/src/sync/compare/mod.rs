@@ -13,7 +13,7 @@ pub(crate) use copies::{CopyOutcomes, Depth, compare_copies};
 use super::ends::{self, Bound, EndOffsets};
 use super::findings::{Findings, Side};
 use super::topics::{self, Listing};
-use super::{Pass, configs, missed, offsets, security};
+use super::{Pass, configs, group_configs, missed, offsets, security};
 use headwater_client::admin::PartitionKey;
 use headwater_metadata::config::{Layers, TopicConfig};
 use headwater_metadata::extension::{MirrorState, MirrorTopic};
@@ -309,6 +309,7 @@ async fn compare_settings_and_groups(
         findings,
     );
     configs::compare(pass, copies, findings).await;
+    group_configs::compare(pass, findings).await;
     security::compare(pass, findings).await;
     let ends = ends::read_or_report(pass, Side::Local, &counts, Bound::End, findings).await;
     offsets::compare(pass, copies, &ends, findings).await;
