@@ -192,8 +192,8 @@ def a_controller_is_removed_and_added():
             return found
 
         found = metadata_quorum("remove-controller", "--controller-id", str(node),
-                                "--controller-directory-id", described()["directory_id"])
-        contains(found, f"KRaft controller {node} ")
+                                "--controller-directory-id", described()["directory_id"], "--unregister")
+        contains(found, f"KRaft controller {node} ", f"Unregistered KRaft controller {node}")
         equal(described()["role"], "observer")
         equal(voters(metadata_quorum("describe", "--status")), sorted(set(VOTERS) - {node}))
 

@@ -60,6 +60,12 @@ pub const TRANSACTIONAL_ID_DELETION: i16 = 8;
 /// The level from which a leader tells a late follower when its records arrived.
 pub const ARRIVALS: i16 = 8;
 
+/// The level whose controllers can unregister a controller.
+pub(crate) const UNREGISTER_CONTROLLER: i16 = 8;
+
+/// The level whose brokers enforce ACLs for subnets. The cluster upgrades to it when one is first created.
+pub(crate) const SUBNET_ACLS: i16 = 8;
+
 /// The level whose nodes know the configs that Kafka 4.4 has added. The cluster upgrades to it when one is first stored.
 pub(crate) const KAFKA_4_4_CONFIGS: i16 = 8;
 

@@ -406,6 +406,7 @@ impl<T> Core<T> {
             }
             Command::AddVoter(key) => Some(self.add_voter(*key)),
             Command::RemoveVoter(key) => Some(self.remove_voter(*key)),
+            Command::UnregisterController(node) => Some(self.unregister_controller(*node)),
             _ => None,
         };
         let proposed = self.proposed.as_mut().ok_or_else(not_controller)?;

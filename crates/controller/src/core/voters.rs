@@ -101,6 +101,34 @@ impl<T> Core<T> {
         }
     }
 
+    /// Proposes to remove a stopped controller that no longer votes, so that it holds back no feature level (KIP-1312).
+    ///
+    /// A running node stays an observer, as a running controller of Kafka registers again. So does a registered broker.
+    pub(super) fn unregister_controller(&mut self, node: BrokerId) -> Result<(), CommandError> {
+        if self.member_of(node).is_some_and(|id| self.is_voter(id)) {
+            let text = format!(
+                "Node {node} is a voter. Remove it first, with `headwater quorum remove {node}`."
+            );
+            return Err(CommandError::new(ErrorCode::InvalidRequest, text));
+        }
+        let raft_id = match self.committed.member(node) {
+            Some(member) if member.vote != Vote::Never => member.raft_id,
+            Some(_) | None => {
+                let text = format!("Controller ID {node} is not currently registered.");
+                return Err(CommandError::new(ErrorCode::ControllerIdNotRegistered, text));
+            }
+        };
+        if self.is_alive(raft_id) || self.committed.broker(node).is_some() {
+            return Ok(());
+        }
+        // A new leader has not heard from any member yet. Clients retry after this error.
+        if self.contacts.silent_ticks(raft_id) < self.timeouts.lease_ticks() {
+            let text = format!("The active controller does not know yet whether node {node} runs.");
+            return Err(CommandError::new(ErrorCode::RequestTimedOut, text));
+        }
+        self.remove_member(raft_id)
+    }
+
     /// Proposes the next automatic membership change, if one is due.
     pub(super) fn reconcile_members(&mut self) {
         if !self.can_change_members() {

@@ -301,7 +301,7 @@ impl<T> Driver<T> {
         env: &mut dyn DriverEnvironment<Ticket = T>,
     ) {
         let must_wait = match &command {
-            Command::AddVoter(_) | Command::RemoveVoter(_) => {
+            Command::AddVoter(_) | Command::RemoveVoter(_) | Command::UnregisterController(_) => {
                 self.is_active() && !self.core.can_change_members()
             }
             _ => {

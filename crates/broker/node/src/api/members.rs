@@ -1,4 +1,5 @@
-//! UnregisterBroker, AddRaftVoter and RemoveRaftVoter: an operator changes the nodes of the cluster (KIP-631, KIP-853).
+//! UnregisterBroker, UnregisterController, AddRaftVoter and RemoveRaftVoter: an operator changes the nodes of the
+//! cluster (KIP-631, KIP-853, KIP-1312).
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, Refusal, code_and_message, controller_deadline, outcome,
@@ -13,6 +14,9 @@ use headwater_protocol::messages::remove_raft_voter::{
 use headwater_protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use headwater_protocol::messages::unregister_controller::{
+    UnregisterControllerRequest, UnregisterControllerResponse,
+};
 use headwater_types::{BrokerId, ErrorCode};
 
 pub(super) fn unregister_broker(
@@ -22,6 +26,20 @@ pub(super) fn unregister_broker(
     let command = Command::UnregisterBroker(BrokerId(request.broker_id));
     alter_cluster(call, Ok(command), controller_deadline(call), |(error, error_message)| {
         UnregisterBrokerResponse { error_code: error.code(), error_message, ..Default::default() }
+    })
+}
+
+pub(super) fn unregister_controller(
+    call: &mut Call<'_>,
+    request: UnregisterControllerRequest,
+) -> HandlerResult<UnregisterControllerResponse> {
+    let command = Command::UnregisterController(BrokerId(request.controller_id));
+    alter_cluster(call, Ok(command), controller_deadline(call), |(error, error_message)| {
+        UnregisterControllerResponse {
+            error_code: error.code(),
+            error_message,
+            ..Default::default()
+        }
     })
 }
 

@@ -68,6 +68,8 @@ pub enum Command {
     AddVoter(VoterKey),
     /// Makes a voter an observer.
     RemoveVoter(VoterKey),
+    /// Removes a stopped controller that no longer votes from the quorum.
+    UnregisterController(BrokerId),
     /// Queries how far each quorum member has replicated the metadata log.
     DescribeQuorum,
     /// Creates topics.
@@ -172,6 +174,7 @@ impl Command {
             } => Some(version::RECOVERY),
             Self::Mirror { .. } => Some(version::MIRRORS),
             Self::Tier(change) => Some(change.level()),
+            Self::UnregisterController(_) => Some(version::UNREGISTER_CONTROLLER),
             Self::Balance { .. } | Self::ReassignPlanned { .. } => Some(version::BALANCER),
         }
     }

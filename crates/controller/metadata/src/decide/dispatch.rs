@@ -60,7 +60,10 @@ fn dispatch(
         Command::ControlledShutdown(broker) => brokers::controlled_shutdown(out, *broker, context)?,
         Command::ChangeBrokerState(command) => brokers::change_state(out, command, context)?,
         Command::LoseDirectories(command) => log_dirs::lose_directories(out, command, context)?,
-        Command::AddVoter(_) | Command::RemoveVoter(_) | Command::DescribeQuorum => {
+        Command::AddVoter(_)
+        | Command::RemoveVoter(_)
+        | Command::UnregisterController(_)
+        | Command::DescribeQuorum => {
             let text = "Only the leader of a quorum can answer this command.";
             return Err(CommandError::new(ErrorCode::InvalidRequest, text));
         }

@@ -212,6 +212,7 @@ fn the_balancers_commands_keep_their_bytes() {
             "c202215a1f0a1b0a140a1001010101010101010101010101010101100110071a01041005",
         ),
         (Command::ReassignPlanned { command, unpins: true }, "c2020662040a001001"),
+        (Command::UnregisterController(headwater_types::BrokerId(4)), "c202026804"),
     ] {
         assert_eq!(hex(&command.encode()), expected);
         assert_eq!(Command::decode(&command.encode()).unwrap(), command);

@@ -575,7 +575,7 @@ pub struct PartitionItem {
 /// A command from `headwater.version` 3 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Extension {
-    #[prost(oneof = "extension::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "extension::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub kind: ::core::option::Option<extension::Kind>,
 }
 /// Nested message and enum types in `Extension`.
@@ -606,6 +606,8 @@ pub mod extension {
         Balance(super::Balance),
         #[prost(message, tag = "12")]
         ReassignPlanned(super::ReassignPlanned),
+        #[prost(int32, tag = "13")]
+        UnregisterController(i32),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

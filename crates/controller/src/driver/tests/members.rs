@@ -151,6 +151,23 @@ fn a_removal_that_leaves_no_living_majority_is_refused() {
 }
 
 #[test]
+fn only_a_stopped_controller_without_a_vote_is_unregistered() {
+    let cluster = &mut healthy_cluster(1, 3);
+    let unregister = |id| Command::UnregisterController(node_of(id));
+    let observers = |cluster: &Cluster| cluster.driver(1).quorum().observers.len();
+    assert_eq!(decide(cluster, &unregister(3)), Err(ErrorCode::InvalidRequest));
+    assert_eq!(decide(cluster, &unregister(9)), Err(ErrorCode::ControllerIdNotRegistered));
+    assert_eq!(decide(cluster, &Command::RemoveVoter(key(3))), Ok(CommandReply::Done));
+    assert_eq!(decide(cluster, &unregister(3)), Ok(CommandReply::Done));
+    assert_eq!(observers(cluster), 1, "a running node stays");
+    cluster.cut_power(3);
+    cluster.run_for(2_000);
+    assert_eq!(decide(cluster, &unregister(3)), Ok(CommandReply::Done));
+    assert_eq!((voters(cluster), observers(cluster)), (vec![1, 2], 0));
+    assert_eq!(decide(cluster, &unregister(3)), Err(ErrorCode::ControllerIdNotRegistered));
+}
+
+#[test]
 fn a_node_id_stays_with_its_living_owner() {
     let cluster = &mut healthy_cluster(1, 3);
     let twin = cluster.newcomer(2, Uuid([9; 16]));

@@ -36,6 +36,7 @@ impl Wire for Command {
             Self::LoseDirectories(command) => Kind::LoseDirectories(command.write()),
             Self::AddVoter(key) => Kind::AddVoter(key.write()),
             Self::RemoveVoter(key) => Kind::RemoveVoter(key.write()),
+            Self::UnregisterController(node) => nest_command(Nested::UnregisterController(node.0)),
             Self::DescribeQuorum => Kind::DescribeQuorum(message::Done {}),
             Self::CreateTopics(command) => Kind::CreateTopics(command.write()),
             Self::AdoptTopic(command) => Kind::AdoptTopic(command.write()),

@@ -44,6 +44,7 @@ pub(super) fn read_command(bytes: &[u8]) -> Result<Command, WireError> {
         Kind::Mirror(message::ChangeMirror { name, kind }) => {
             Command::Mirror { name, change: required(kind, "change")? }
         }
+        Kind::UnregisterController(node) => Command::UnregisterController(BrokerId(node)),
         Kind::Tier(change) => Command::Tier(required(change.kind, "change")?),
         Kind::Balance(message::Balance { moves, moves_per_broker_max }) => {
             Command::Balance { moves: read_all(moves)?, moves_per_broker_max }
