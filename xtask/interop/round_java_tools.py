@@ -262,13 +262,15 @@ def broker_api_versions():
 @case
 def features():
     found = at("kafka-features", "describe")
-    contains(found, "Feature: metadata.version", "FinalizedVersionLevel: ", "Epoch: ")
+    contains(found, "Feature: metadata.version", "FinalizedVersionLevel: 4.4-IV2", "Epoch: ")
+    contains(at("kafka-features", "upgrade", "--release-version", "4.4"), "share.version was upgraded to 2")
 
 
 @case
 def cluster():
     contains(tool("kafka-cluster", "cluster-id", "--bootstrap-server", bootstrap()), "Cluster ID: ")
     contains(tool("kafka-cluster", "list-endpoints", "--bootstrap-server", bootstrap()), "127.0.0.1")
+    contains(tool("kafka-cluster", "api-versions", "--bootstrap-server", bootstrap()), "UnregisterController(94): 0 ")
 
 
 @case

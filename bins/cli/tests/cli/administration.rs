@@ -45,12 +45,12 @@ fn a_feature_is_lowered_only_on_request() {
     assert!(
         desk.ok("feature set share.version=0 --downgrade --validate-only", "").contains("valid")
     );
-    assert_eq!(level(), 1);
+    assert_eq!(level(), 2);
     assert_eq!(
         desk.json("feature set share.version=0 --downgrade"),
         json!({
             "validate_only": false,
-            "features": [{ "name": "share.version", "old_level": 1, "level": 0 }],
+            "features": [{ "name": "share.version", "old_level": 2, "level": 0 }],
         })
     );
     assert_eq!(level(), Value::Null);

@@ -24,8 +24,8 @@ const fn feature(name: &'static str, levels: (i16, i16), level: i16) -> Feature 
     Feature { name, min_level: levels.0, max_level: levels.1, level }
 }
 
-/// `metadata.version` 4.3-IV0, the level that Apache Kafka 4.3.1 formats a new cluster with.
-const METADATA_VERSION: i16 = 30;
+/// `metadata.version` 4.4-IV2, the level that Apache Kafka 4.4.0 formats a new cluster with.
+const METADATA_VERSION: i16 = 33;
 
 /// Level 1 says that voters can be added and removed (KIP-853).
 const KRAFT_VERSION: &str = "kraft.version";

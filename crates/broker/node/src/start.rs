@@ -268,7 +268,7 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
 pub fn initialize(cluster_id: String) -> InitializeCluster {
     let levels = [
         (version::FEATURE, version::SUPPORTED.max_level),
-        (version::SHARE_FEATURE, 1),
+        (version::SHARE_FEATURE, version::SHARE_LEVELS.max_level),
         (features::TRANSACTION_VERSION, features::TRANSACTION_LEVELS.max_level),
     ];
     InitializeCluster {

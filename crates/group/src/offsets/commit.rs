@@ -16,6 +16,10 @@ use headwater_types::{ErrorCode, Ticket};
 /// The first OffsetCommit version that supports KIP-848 groups and returns `GROUP_ID_NOT_FOUND` for a missing group.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 
+/// The first TxnOffsetCommit version that returns `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH` (KIP-1319). Earlier
+/// ones return `ILLEGAL_GENERATION` instead.
+const TRANSACTIONAL_CAUSES_FROM: i16 = 6;
+
 impl Groups {
     /// OffsetCommit: commits each partition's offset, or reports an error for that partition.
     pub(crate) fn offset_commit(
@@ -78,7 +82,7 @@ impl Groups {
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         if turn.is_transactional() {
-            return self.check_transactional_commit(request);
+            return self.check_transactional_commit(request, caller.api_version);
         }
         match self.find(&request.group_id) {
             Some(GroupRef::Classic(_)) => self.check_classic_commit(turn, request),
@@ -97,12 +101,18 @@ impl Groups {
 
     /// Validates a producer's commit on behalf of a consumer. Producers from before KIP-447 name no member, and only
     /// their producer epoch fences them.
-    fn check_transactional_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    fn check_transactional_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        api_version: i16,
+    ) -> Result<(), ErrorCode> {
+        let names_cause = api_version >= TRANSACTIONAL_CAUSES_FROM;
         let has_generation = request.generation_id_or_member_epoch >= 0;
         let has_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
         let checked = match self.find(&request.group_id) {
             _ if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
             Some(GroupRef::Share(_)) => Err(ErrorCode::GroupIdNotFound),
+            None if has_generation && names_cause => Err(ErrorCode::GroupIdNotFound),
             None if has_generation => Err(ErrorCode::IllegalGeneration),
             None => Ok(()),
             Some(_) if !has_generation && !has_member => Ok(()),
@@ -114,7 +124,7 @@ impl Groups {
             // Accept the commit during a rebalance, because the sender is a member of this generation. The partition's
             // next owner waits for the transaction to end.
             Err(ErrorCode::RebalanceInProgress) => Ok(()),
-            Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
+            Err(ErrorCode::StaleMemberEpoch) if !names_cause => Err(ErrorCode::IllegalGeneration),
             checked => checked,
         }
     }

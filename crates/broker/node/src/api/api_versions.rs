@@ -20,6 +20,8 @@ pub(super) const VERSIONS: (i16, i16) =
 const NAMES_SOFTWARE_FROM: i16 = 3;
 /// The first ApiVersions version whose clients accept a feature with a minimum level of 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
+/// The node id in a request that names no broker.
+const NO_NODE: i32 = -1;
 /// Only clients whose software name begins with this are offered the Mirror API, because kafka-python's
 /// `api_versions()` fails on an unknown API key.
 const OWN_SOFTWARE: &str = "headwater";
@@ -59,12 +61,12 @@ fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> HandlerResult<Api
     if call.api_version >= NAMES_SOFTWARE_FROM {
         let (name, version) = (request.client_software_name, request.client_software_version);
         if !is_valid_software_field(&name) || !is_valid_software_field(&version) {
-            return HandlerResult::Now(ApiVersionsResponse {
-                error_code: ErrorCode::InvalidRequest.code(),
-                ..ApiVersionsResponse::default()
-            });
+            return refused(ErrorCode::InvalidRequest);
         }
         call.software = Some((name, version));
+    }
+    if let Err(error) = check_addressee(call, request.cluster_id.as_deref(), request.node_id) {
+        return refused(error);
     }
     let image = &call.view.image;
     HandlerResult::Now(ApiVersionsResponse {
@@ -100,6 +102,30 @@ fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> HandlerResult<Api
             .collect(),
         ..ApiVersionsResponse::default()
     })
+}
+
+fn refused(error: ErrorCode) -> HandlerResult<ApiVersionsResponse> {
+    HandlerResult::Now(ApiVersionsResponse { error_code: error.code(), ..Default::default() })
+}
+
+/// Checks that the client has reached the broker that its metadata names (KIP-1242). A client names both ids, or none.
+fn check_addressee(
+    call: &Call<'_>,
+    cluster_id: Option<&str>,
+    node_id: i32,
+) -> Result<(), ErrorCode> {
+    match (cluster_id, node_id) {
+        (None, NO_NODE) => Ok(()),
+        (None, _) | (_, NO_NODE) => Err(ErrorCode::InvalidRequest),
+        (Some(named), _) => {
+            let is_own_cluster = call.view.image.cluster_id().is_some_and(|own| **own == *named);
+            if is_own_cluster && node_id == call.node.me().0 {
+                Ok(())
+            } else {
+                Err(ErrorCode::RebootstrapRequired)
+            }
+        }
+    }
 }
 
 /// Whether a client software name or version is valid: letters, digits, `-` and `.`, with a letter or digit at both

@@ -22,9 +22,12 @@ pub(super) fn handle(
         return HandlerResult::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
     }
     let mut refused = Vec::new();
+    let by_id = call.api_version >= BY_ID_FROM;
     let topics = std::mem::take(&mut request.topics);
-    request.topics =
-        topics.into_iter().filter_map(|topic| resolve_topic(call, topic, &mut refused)).collect();
+    request.topics = topics
+        .into_iter()
+        .filter_map(|topic| resolve_topic(call, topic, by_id, &mut refused))
+        .collect();
     if request.topics.is_empty() {
         return HandlerResult::Now(OffsetCommitResponse { topics: refused, ..Default::default() });
     }
@@ -53,9 +56,9 @@ pub(super) fn handle(
 pub(super) fn resolve_topic(
     call: &Call<'_>,
     mut topic: OffsetCommitRequestTopic,
+    by_id: bool,
     refused: &mut Vec<OffsetCommitResponseTopic>,
 ) -> Option<OffsetCommitRequestTopic> {
-    let by_id = call.api_version >= BY_ID_FROM;
     let image = &call.view.image;
     let found = if by_id { image.topic(topic.topic_id) } else { image.topic_named(&topic.name) };
     if by_id {

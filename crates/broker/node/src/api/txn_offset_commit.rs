@@ -28,6 +28,8 @@ const LOADING_FROM: i16 = 2;
 const ABORTABLE_FROM: i16 = 4;
 /// First version in which the broker implicitly adds the offsets topic's partition to the transaction (KIP-890).
 const TRANSACTION_V2_FROM: i16 = 5;
+/// First version that names topics by id alone (KIP-1319).
+const BY_ID_FROM: i16 = 6;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -40,9 +42,12 @@ pub(super) fn handle(
         return HandlerResult::Now(build_response(call, request.refused(error, None).topics));
     }
     let mut refused = Vec::new();
+    let by_id = call.api_version >= BY_ID_FROM;
     let topics = std::mem::take(&mut request.topics);
-    request.topics =
-        topics.into_iter().filter_map(|topic| resolve_topic(call, topic, &mut refused)).collect();
+    request.topics = topics
+        .into_iter()
+        .filter_map(|topic| resolve_topic(call, topic, by_id, &mut refused))
+        .collect();
     if request.topics.is_empty() {
         return HandlerResult::Now(build_response(call, refused));
     }
@@ -116,6 +121,7 @@ fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
         });
         OffsetCommitRequestTopic {
             name: topic.name,
+            topic_id: topic.topic_id,
             partitions: partitions.collect(),
             ..Default::default()
         }
@@ -148,6 +154,7 @@ fn build_response(
         });
         TxnOffsetCommitResponseTopic {
             name: topic.name,
+            topic_id: topic.topic_id,
             partitions: partitions.collect(),
             ..Default::default()
         }

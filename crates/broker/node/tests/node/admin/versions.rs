@@ -274,6 +274,8 @@ fn members_and_features() {
         |response| response.error_code == ErrorCode::InconsistentClusterId.code(),
     );
     for (feature, max_version_level, expected) in [
+        ("metadata.version", 33, ErrorCode::None),
+        ("metadata.version", 34, ErrorCode::InvalidUpdateVersion),
         ("group.version", 1, ErrorCode::None),
         ("group.version", 0, ErrorCode::InvalidUpdateVersion),
         ("headwater.version", 99, ErrorCode::InvalidUpdateVersion),

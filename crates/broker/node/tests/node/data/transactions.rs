@@ -11,6 +11,7 @@ use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
 };
+use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use headwater_protocol::messages::end_txn::EndTxnRequest;
@@ -294,6 +295,53 @@ fn with_transactions_v2_writes_add_their_partitions() {
         "a late copy of the last marker"
     );
     assert_eq!(stable(&mut broker, 0), (2, 3, vec![0]));
+}
+
+#[test]
+fn version_6_of_a_commit_has_topic_ids_and_names_the_cause_of_a_refusal() {
+    let (mut broker, producer) = started();
+    let id = broker.node.view().image.topic_named("t").unwrap().id;
+    let commit = |broker: &mut Broker, version, topic_id, generation_id| {
+        let partitions =
+            vec![TxnOffsetCommitRequestPartition { committed_offset: 5, ..Default::default() }];
+        let topic = TxnOffsetCommitRequestTopic {
+            name: "t".into(),
+            topic_id,
+            partitions,
+            ..Default::default()
+        };
+        let request = TxnOffsetCommitRequest {
+            transactional_id: ID.into(),
+            group_id: "g".into(),
+            producer_id: producer.0,
+            producer_epoch: producer.1,
+            generation_id,
+            member_id: "m".into(),
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let topic = broker.request(version, &request).topics.remove(0);
+        assert_eq!(topic.topic_id, if version == 6 { topic_id } else { Uuid::ZERO });
+        code(topic.partitions[0].error_code)
+    };
+    assert_eq!(commit(&mut broker, 6, Uuid([7; 16]), 1), ErrorCode::UnknownTopicId);
+    assert_eq!(commit(&mut broker, 6, Uuid::ZERO, 1), ErrorCode::UnknownTopicId);
+    assert_eq!(commit(&mut broker, 6, id, 1), ErrorCode::GroupIdNotFound);
+    assert_eq!(commit(&mut broker, 5, id, 1), ErrorCode::IllegalGeneration);
+    let join = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let epoch = broker.request(1, &join).member_epoch;
+    assert_eq!(commit(&mut broker, 6, id, epoch + 1), ErrorCode::StaleMemberEpoch);
+    assert_eq!(commit(&mut broker, 5, id, epoch + 1), ErrorCode::IllegalGeneration);
+    assert_eq!(commit(&mut broker, 6, id, epoch), OK);
+    assert_eq!(end(&mut broker, 5, producer, true).0, OK);
+    assert_eq!(offset(&mut broker, true), (OK, 5));
 }
 
 #[test]

@@ -37,6 +37,30 @@ fn only_implemented_api_versions_are_advertised() {
 }
 
 #[test]
+fn a_client_that_expects_another_broker_must_bootstrap_again() {
+    let mut broker = Broker::start();
+    for (cluster_id, node_id, expected) in [
+        (None, -1, ErrorCode::None),
+        (Some("test-cluster"), 1, ErrorCode::None),
+        (Some("test-cluster"), 2, ErrorCode::RebootstrapRequired),
+        (Some("other"), 1, ErrorCode::RebootstrapRequired),
+        (Some("test-cluster"), -1, ErrorCode::InvalidRequest),
+        (None, 1, ErrorCode::InvalidRequest),
+    ] {
+        let request = ApiVersionsRequest {
+            client_software_name: "test".into(),
+            client_software_version: "1".into(),
+            cluster_id: cluster_id.map(Into::into),
+            node_id,
+            ..Default::default()
+        };
+        let response = broker.request(5, &request);
+        assert_eq!(response.error_code, expected.code(), "{cluster_id:?} {node_id}");
+        assert_eq!(response.api_keys.is_empty(), expected.is_error());
+    }
+}
+
+#[test]
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let mut broker = Broker::start();
     broker.send_raw(ApiKey::ApiVersions.code(), 77, &[1, 2, 3]);

@@ -83,7 +83,7 @@ pub async fn prepare(admin: &Connection) -> Vec<Case> {
     cases.extend(topics(id, doomed));
     cases.extend(groups(admin, id).await);
     cases.extend(share_groups(admin, id).await);
-    cases.extend(transactions(admin).await);
+    cases.extend(transactions(admin, id).await);
     cases.extend(configs());
     cases.extend(cluster());
     cases.extend(security(admin).await);
@@ -206,12 +206,14 @@ async fn groups(admin: &Connection, id: Uuid) -> Vec<Case> {
         row!([0, 1], consumer_group_describe::ConsumerGroupDescribeRequest, group_ids: [text("readers-new")])
             .needs(Describe, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
         case(&[0, 1], consumer).needs(Read, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
-        case(&[0], streams).needs(Read, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
-        row!([0], streams_group_describe::StreamsGroupDescribeRequest, group_ids: [text("readers-streams")])
+        case(&[0, 1], streams).needs(Read, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
+        row!([0, 1], streams_group_describe::StreamsGroupDescribeRequest, group_ids: [text("readers-streams")])
             .needs(Describe, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
+        row!([0], streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest,
+            group_id: "readers-streams", member_id: "m").needs(Read, GROUP, NO_GROUP).then(ErrorCode::UnsupportedVersion),
         row!([0], offset_delete::OffsetDeleteRequest, group_id: "readers", topics[name: "orders", partitions[]])
             .needs(Delete, GROUP, NO_GROUP).needs(Read, TOPIC, NO_TOPIC),
-        row!([0, 2], delete_groups::DeleteGroupsRequest, groups_names: [text("readers-absent")])
+        row!([0, 3], delete_groups::DeleteGroupsRequest, groups_names: [text("readers-absent")])
             .needs(Delete, GROUP, NO_GROUP).then(ErrorCode::GroupIdNotFound),
     ]
 }
@@ -254,7 +256,7 @@ async fn share_groups(admin: &Connection, id: Uuid) -> Vec<Case> {
 }
 
 #[rustfmt::skip]
-async fn transactions(admin: &Connection) -> Vec<Case> {
+async fn transactions(admin: &Connection, topic: Uuid) -> Vec<Case> {
     let find = message!(find_coordinator::FindCoordinatorRequest, key: "writer", key_type = 1);
     succeed(admin, 3, &find).await;
     let init = |id: Option<&str>| message!(init_producer_id::InitProducerIdRequest, transactional_id = id.map(text),
@@ -283,8 +285,8 @@ async fn transactions(admin: &Connection) -> Vec<Case> {
         row!([0, 4], add_offsets_to_txn::AddOffsetsToTxnRequest, transactional_id: "writer", producer_id = id,
             producer_epoch = epoch, group_id: "readers")
             .needs(Write, ID, NO_ID).needs(Read, GROUP, NO_GROUP),
-        row!([0, 4], txn_offset_commit::TxnOffsetCommitRequest, transactional_id: "writer", producer_id = id,
-            producer_epoch = epoch, group_id: "readers", topics[name: "orders", partitions[]])
+        row!([0, 4, 6], txn_offset_commit::TxnOffsetCommitRequest, transactional_id: "writer", producer_id = id,
+            producer_epoch = epoch, group_id: "readers", topics[name: "orders", topic_id = topic, partitions[]])
             .needs(Write, ID, NO_ID).needs(Read, GROUP, NO_GROUP).needs(Read, TOPIC, NO_TOPIC),
         row!([0], describe_transactions::DescribeTransactionsRequest, transactional_ids: [text("writer")])
             .shows("orders").needs(Describe, ID, NO_ID).needs(Describe, TOPIC, HIDDEN),
@@ -340,6 +342,7 @@ fn cluster() -> Vec<Case> {
         row!([2], update_features::UpdateFeaturesRequest, feature_updates[feature: "absent", max_version_level = 1])
             .then(ErrorCode::InvalidUpdateVersion),
         row!([0], unregister_broker::UnregisterBrokerRequest, broker_id = 9).then(ErrorCode::BrokerIdNotRegistered),
+        row!([0], unregister_controller::UnregisterControllerRequest, controller_id = 9).then(ErrorCode::ControllerIdNotRegistered),
         row!([0, 1], add_raft_voter::AddRaftVoterRequest, cluster_id: text("other")).then(ErrorCode::InconsistentClusterId),
         row!([0], remove_raft_voter::RemoveRaftVoterRequest, cluster_id: text("other")).then(ErrorCode::InconsistentClusterId),
     ];
