@@ -108,7 +108,7 @@ impl Groups {
     /// burst of changes, such as many members starting, moves partitions only once (KIP-1263).
     pub(super) fn update_target_assignment(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
-        if group.epoch() <= group.assignment_epoch() || group.is_empty() {
+        if group.epoch() <= group.assignment_epoch() {
             return;
         }
         let due_in_ms = assignment_due_in_ms(group, group_id, turn);
@@ -116,13 +116,15 @@ impl Groups {
             return self.schedule_consumer_timer(group_id, turn.now.deadline_after(due_in_ms));
         }
         let assignment_epoch = group.epoch();
+        // As in Kafka, an empty group has no time, so that its next assignment is not delayed.
+        let assignment_timestamp = if group.is_empty() { 0 } else { turn.now.wall_ms };
         for (member_id, value) in new_target(group, turn.world) {
             let key = member_key(group_id, &member_id);
             turn.emit(self, Record::ConsumerGroupTargetAssignmentMember(key, Some(value)));
         }
         let value = ConsumerGroupTargetAssignmentMetadataValue {
             assignment_epoch,
-            assignment_timestamp: turn.now.wall_ms,
+            assignment_timestamp,
             ..Default::default()
         };
         let key = group_key(group_id);

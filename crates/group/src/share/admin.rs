@@ -219,7 +219,10 @@ impl Groups {
                 for result in response.results.iter_mut().filter(|it| groups.contains(&it.group_id))
                 {
                     match failures.get(&result.group_id).and_then(|it| it.values().next()) {
-                        Some(error) => result.error_code = error.code(),
+                        Some(error) => {
+                            result.error_code = error.code();
+                            result.error_message = Some(unconfirmed(*error));
+                        }
                         None => {
                             for tombstone in group_tombstones(&result.group_id) {
                                 turn.emit(self, tombstone);
@@ -233,16 +236,17 @@ impl Groups {
     }
 }
 
+fn unconfirmed(error: ErrorCode) -> Str {
+    format!("The share coordinator did not confirm the change: {}.", error.name()).into()
+}
+
 fn add_errors(response: &mut Response, failed: &BTreeMap<TopicId, ErrorCode>) {
     let add = |topic: TopicId, code: &mut i16, message: &mut Option<Str>| {
         if let Some(error) = failed.get(&topic)
             && *code == ErrorCode::None.code()
         {
             *code = error.code();
-            *message = Some(
-                format!("The share coordinator did not confirm the change: {}.", error.name())
-                    .into(),
-            );
+            *message = Some(unconfirmed(*error));
         }
     };
     match response {

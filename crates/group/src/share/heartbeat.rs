@@ -304,6 +304,10 @@ impl Groups {
             turn.emit(self, tombstone);
         }
         self.bump_share_epoch(turn, group_id);
+        // No heartbeat follows the last member's, so complete the epoch now.
+        if self.shares.groups.get(group_id).is_some_and(|group| group.members.is_empty()) {
+            self.assign_share_group(turn, group_id);
+        }
     }
 }
 

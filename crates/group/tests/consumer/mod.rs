@@ -101,6 +101,15 @@ impl Coordinator {
     }
 }
 
+#[test]
+fn the_last_member_leaves_a_completed_epoch() {
+    let mut it = coordinator(&[("t", 1)]);
+    let (epoch, _) = it.beat(joining("a", &["t"]));
+    it.beat(alive("a", -1));
+    let group = it.describe();
+    assert_eq!((group.group_epoch, group.assignment_epoch), (epoch + 1, epoch + 1));
+}
+
 /// A coordinator that never delays a target assignment.
 fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
     let mut cluster = Cluster::with(topics);

@@ -106,7 +106,7 @@ fn a_reset_has_a_new_epoch_and_keeps_the_group_empty_until_it_ends() {
         Ok(vec![unknown, OK, OK, unknown, ErrorCode::InvalidRequest, unknown])
     );
     assert_eq!(assigned(&it.beat(joining("b", &["t"]))), Some(vec![(1, 0)]));
-    assert_eq!(it.end_change(&[]), [(1, 1, create(6))]);
+    assert_eq!(it.end_change(&[]), [(1, 1, super::create_added(6))]);
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_reset_finishes_an_interrupted_deletion_so_that_it_is_not_lost() {
     assert_eq!(it.end_change(&[]), [(1, 0, initialize(5, 7)), (1, 1, Step::Delete)]);
     it.advance_time(1_000);
     it.beat(joining("b", &["t"]));
-    assert_eq!(it.end_change(&[]), [(1, 0, initialize(6, -1)), (1, 1, create(6))]);
+    assert_eq!(it.end_change(&[]), [(1, 0, initialize(6, -1)), (1, 1, super::create_added(6))]);
 }
 
 #[test]
@@ -188,6 +188,8 @@ fn a_group_is_deleted_only_after_its_share_state() {
     let ticket = it.send(deleting(&["none", "g"]));
     it.end_change(&["t"]);
     assert_eq!(deleted(it.response(ticket)), [ErrorCode::GroupIdNotFound, CoordinatorNotAvailable]);
+    let Response::DeleteGroups(response) = it.response(ticket) else { panic!("another API") };
+    assert!(response.results[1].error_message.as_ref().unwrap().contains("share coordinator"));
     assert_eq!(it.describe().group_state, "Empty");
     let (ticket, written) = (it.send(deleting(&["g"])), it.log.len());
     assert_eq!(it.end_change(&[]), [(1, 0, Step::Delete), (1, 1, Step::Delete)]);
@@ -204,4 +206,10 @@ fn a_group_without_partitions_is_deleted_at_once() {
     it.beat(alive("a", -1));
     assert_eq!(deleted(it.request(deleting(&["g"]))), [OK]);
     assert_eq!(code(it.describe().error_code), ErrorCode::GroupIdNotFound);
+}
+
+#[test]
+fn the_last_member_leaves_a_completed_epoch() {
+    let group = emptied().describe();
+    assert_eq!(group.assignment_epoch, group.group_epoch);
 }
