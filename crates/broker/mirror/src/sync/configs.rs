@@ -12,7 +12,7 @@ use headwater_metadata::decide::ConfigRules;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_metadata::image::{ConfigResource, Configs};
 use headwater_protocol::extension::mirror::finding;
-use headwater_types::topics::DELETION_PROTECTION;
+use headwater_types::topics::{DELETION_PROTECTION, RETENTION_FROM_ARRIVAL};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -108,6 +108,9 @@ impl DesiredConfigs {
                 if entry.source == ConfigSource::DynamicTopic && text == "true" {
                     desired.set.insert(name.into(), text.into());
                 }
+                continue;
+            } else if name == RETENTION_FROM_ARRIVAL {
+                // A copy always counts from the arrival, also in a cluster whose level lacks this config.
                 continue;
             } else if is_cluster_specific(name) {
                 if entry.source == ConfigSource::DynamicTopic {
@@ -247,6 +250,13 @@ pub(super) async fn read(
         if !not_copied.is_empty() {
             let text = format!("These configs of topic '{name}' are not copied: {not_copied}");
             findings.warn(finding::UNSUPPORTED, &name, text);
+        }
+        // The message names no topic, so that the operator accepts the loss of a config once for all topics.
+        for config in &desired.refused {
+            findings.differ(
+                "",
+                format!("Topics of the source have {config}, which this cluster refuses."),
+            );
         }
         if let Some(existing) = existing.filter(|_| pass.mirror.settings.is_reverse()) {
             for kept in desired.keep_protections(existing) {

@@ -3,6 +3,7 @@
 //! One broker does this for a mirror, in passes. Each pass compares both clusters from scratch, so another broker can
 //! take over at any time. A failed step records a finding, and the other steps continue.
 
+mod brokers;
 mod compare;
 mod configs;
 mod confirmation;
@@ -11,7 +12,9 @@ mod drill;
 mod ends;
 mod fence;
 mod findings;
+mod group_configs;
 mod groups;
+mod hosts;
 mod jobs;
 mod missed;
 mod offsets;
@@ -135,12 +138,13 @@ impl Pass<'_> {
         self.shared.host.elapsed_ms()
     }
 
-    /// Copies the configs of these topics, the ACLs and the quotas, and reports the source's SCRAM users that are
-    /// missing locally.
+    /// Copies the configs of these topics and of groups, the ACLs and the quotas, and reports the source's SCRAM users
+    /// that are missing locally.
     async fn copy_settings(&self, topics: &[MirrorTopic], findings: &mut Findings) {
         configs::copy(self, topics, findings).await;
         if self.mirror.state.is_copying() {
             security::copy(self, findings).await;
+            group_configs::copy(self, findings).await;
             security::check_users(self, findings).await;
         }
     }

@@ -5,10 +5,10 @@
 //! has copied them one way or the other.
 
 use super::findings::{Findings, Side};
-use super::{Pass, fence};
+use super::{Pass, brokers, fence, hosts};
 use crate::shared::submit;
 use headwater_client::{AdminError, CallError, SendError, admin};
-use headwater_metadata::command::{Command, CommandError};
+use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::extension::{MirrorChange, QuotaChange, QuotaEntity, QuotaKey};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
@@ -19,16 +19,16 @@ use std::net::IpAddr;
 
 pub(super) const ITEMS_PER_COMMAND_MAX: usize = 1_000;
 
-/// ACLs or quotas by key. The metadata stores these keys to track which entries the mirror created, so their format
+/// ACLs, quotas or group configs by key. The metadata stores these keys to track which entries the mirror created, so their format
 /// must not change.
-type Entries<T> = BTreeMap<String, T>;
+pub(super) type Entries<T> = BTreeMap<String, T>;
 type Quota = (QuotaEntity, QuotaKey, f64);
 
 const ACL_PREFIX: &str = "acl:";
 const QUOTA_PREFIX: &str = "quota:";
 
 /// Formats `text` as `LENGTH:text`, so that a colon inside it cannot be mistaken for a separator.
-fn length_prefixed(text: &str) -> String {
+pub(super) fn length_prefixed(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
 
@@ -111,8 +111,8 @@ fn differences<T: PartialEq + Entry>(
     all
 }
 
-/// An ACL or a quota.
-trait Entry {
+/// An ACL, a quota or a group config.
+pub(super) trait Entry {
     fn text(&self) -> String;
 
     /// Whether this is the ACL of `--fence-source`, which has a finding of its own.
@@ -143,7 +143,7 @@ impl Entry for Quota {
     }
 }
 
-fn is_unsupported(error: &AdminError) -> bool {
+pub(super) fn is_unsupported(error: &AdminError) -> bool {
     error.error_code() == Some(ErrorCode::UnsupportedVersion)
         || matches!(
             error,
@@ -171,7 +171,7 @@ async fn source_acls(
     if !pass.config.copies_acls {
         return None;
     }
-    let mut all = match pass.source.describe_acls(AclFilter::default()).await {
+    let mut all = match hosts::source_acls(pass.source, &pass.image(), findings).await {
         Ok(all) => all,
         // A source without an authorizer has no ACLs.
         Err(error) if error.error_code() == Some(ErrorCode::SecurityDisabled) => return None,
@@ -181,10 +181,10 @@ async fn source_acls(
         }
     };
     fence::exclude_own(pass, &mut all, findings);
-    if !all.is_empty() && !has_authorizer(pass) {
+    if !has_authorizer(pass) {
         let text =
-            "The source has ACLs, but this cluster enforces none. Set authorizer.class.name.";
-        findings.warn(finding::UNSUPPORTED, "", text.to_owned());
+            "The source enforces ACLs, but this cluster enforces none. Set authorizer.class.name.";
+        findings.differ("", text.to_owned());
     }
     Some(all.into_iter().map(keyed_acl).collect())
 }
@@ -271,7 +271,7 @@ fn local_quotas(image: &Image) -> Entries<Quota> {
 }
 
 /// Reports the entries that differ, including those that the mirror leaves alone.
-fn report<T: PartialEq + Entry>(
+pub(super) fn report<T: PartialEq + Entry>(
     pass: &Pass<'_>,
     source: &Entries<T>,
     local: impl Fn(&Image) -> Entries<T>,
@@ -296,6 +296,7 @@ fn report<T: PartialEq + Entry>(
 pub(super) async fn compare(pass: &Pass<'_>, findings: &mut Findings) {
     if let Some(source) = source_acls(pass, true, findings).await {
         report(pass, &source, local_acls, findings);
+        brokers::compare_access(pass, findings).await;
     }
     if let Some(source) = source_quotas(pass, true, findings).await {
         report(pass, &source, local_quotas, findings);
@@ -337,7 +338,7 @@ fn alter_quotas(quotas: &[Quota], is_set: bool) -> Command {
 
 /// Makes the ACLs or quotas that this mirror manages match the source's. `command(entries, true)` builds a command that
 /// sets the entries, and `command(entries, false)` one that deletes them.
-async fn apply<T: Clone + PartialEq>(
+pub(super) async fn apply<T: Clone + PartialEq>(
     pass: &Pass<'_>,
     prefix: &str,
     source: &Entries<T>,
@@ -375,8 +376,10 @@ async fn apply<T: Clone + PartialEq>(
 }
 
 async fn execute(pass: &Pass<'_>, command: Command) -> Result<(), CommandError> {
-    let reply = submit(pass.shared, command).await?;
-    reply.into_items().unwrap_or_default().into_iter().collect()
+    match submit(pass.shared, command).await? {
+        CommandReply::ConfigsAltered(results) => results.into_iter().try_for_each(|one| one.1),
+        reply => reply.into_items().unwrap_or_default().into_iter().collect(),
+    }
 }
 
 /// Reports the source's SCRAM users that are missing here. Kafka does not reveal credentials, so an operator must
