@@ -1,6 +1,8 @@
 //! A decision allocates nothing. The test has a program of its own, because the allocator counts all threads.
 
-use headwater_security::acl::{Access, Acl, Acls, Operation, Policy, Resource, ResourceType};
+use headwater_security::acl::{
+    Access, Acl, Acls, Fields, Operation, Policy, Resource, ResourceType,
+};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 #[global_allocator]
@@ -17,7 +19,13 @@ fn a_decision_allocates_nothing_and_a_changed_clone_little() {
         )
         .unwrap()
     };
-    let (acls, policy): (Acls, _) = ((0..10_000).map(acl).collect(), Policy::default());
+    let subnet = |number: u32| {
+        let host = format!("10.{}.{}.0/24", number / 256, number % 256);
+        Acl::from_fields(Fields { principal: "User:a", host: &host, ..acl(1_234).fields() })
+            .unwrap()
+    };
+    let acls: Acls = (0..10_000).map(acl).chain((0..10_000).map(subnet)).collect();
+    let policy = Policy::default();
     // The test runner's own thread may allocate during a few rounds.
     let allocations = |work: &dyn Fn()| {
         let round = |_| {
@@ -27,7 +35,7 @@ fn a_decision_allocates_nothing_and_a_changed_clone_little() {
         };
         (0..1_000).map(round).min().unwrap()
     };
-    for (principal, is_allowed) in [("User:2", true), ("User:9", false)] {
+    for (principal, is_allowed) in [("User:2", true), ("User:a", true), ("User:9", false)] {
         let access = Access::new(
             principal,
             [10, 0, 0, 1].into(),
@@ -44,4 +52,5 @@ fn a_decision_allocates_nothing_and_a_changed_clone_little() {
         );
     }
     assert!(allocations(&|| assert!(acls.clone().insert(acl(12_345)))) < 50);
+    assert!(allocations(&|| assert!(acls.clone().insert(subnet(12_345)))) < 100);
 }

@@ -1,5 +1,6 @@
 //! One ACL, and the checks that Kafka makes before it stores one.
 
+use super::host::{Hosts, InvalidHost, Subnet, java_address};
 use super::{CLUSTER, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use std::fmt;
 use std::net::IpAddr;
@@ -19,7 +20,7 @@ pub struct Fields<T> {
     pub pattern: i8,
     /// `TYPE:NAME`.
     pub principal: T,
-    /// The address of the client.
+    /// The address or the subnet of the client, or `*`.
     pub host: T,
     /// The code of an [`Operation`].
     pub operation: i8,
@@ -99,14 +100,6 @@ struct Texts {
     host: Box<str>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Hosts {
-    All,
-    One(IpAddr),
-    /// Kafka stores a host name too, but compares only addresses.
-    None,
-}
-
 impl Acl {
     /// An ALLOW ACL for all hosts.
     ///
@@ -146,13 +139,35 @@ impl Acl {
         let host = host.to_canonical();
         let (name, principal) = (self.texts.name.clone(), self.texts.principal.clone());
         let texts = Arc::new(Texts { name, principal, host: java_address(host).into() });
-        Acl { texts, hosts: Hosts::One(host), ..self }
+        Acl { texts, hosts: Hosts::Within(host.into()), ..self }
     }
 
-    /// Checks an ACL from a request or a record.
+    /// The same ACL with another host, such as `10.0.0.0/8`. The text stays as it is.
     ///
     /// # Errors
-    /// If Kafka would not store it.
+    /// As for [`Acl::from_fields`].
+    pub fn with_host(&self, host: &str) -> Result<Acl, InvalidAcl> {
+        Acl::from_fields(Fields { host, ..self.fields() })
+    }
+
+    /// Checks the host of a new ACL. A stored ACL may fail this check, and then matches no client.
+    ///
+    /// # Errors
+    /// If Kafka would not create it.
+    pub fn check_host(&self) -> Result<(), InvalidHost> {
+        match self.host() {
+            "" => Err(InvalidHost::Empty),
+            host if host.contains('/') && self.hosts == Hosts::None => {
+                Err(InvalidHost::Subnet(host.to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks an ACL from a request or a record. A new one must also pass [`Acl::check_host`].
+    ///
+    /// # Errors
+    /// If no release of Kafka would store it.
     pub fn from_fields(fields: Fields<&str>) -> Result<Acl, InvalidAcl> {
         let Fields { resource_type, name, pattern, principal, host, operation, permission } =
             fields;
@@ -174,11 +189,7 @@ impl Acl {
             pattern: decode("pattern type", pattern, PatternType::from_code)?,
             operation: decode("operation", operation, Operation::from_code)?,
             permission: decode("permission type", permission, Permission::from_code)?,
-            hosts: match host.parse::<IpAddr>() {
-                Ok(address) => Hosts::One(address.to_canonical()),
-                Err(_) if host == WILDCARD => Hosts::All,
-                Err(_) => Hosts::None,
-            },
+            hosts: Hosts::parse(host),
             texts: Arc::new(Texts {
                 name: name.into(),
                 principal: principal.into(),
@@ -210,9 +221,26 @@ impl Acl {
         &self.texts.principal
     }
 
-    /// The client's address, or `*` for every one.
+    /// The client's address or subnet as it was given, or `*` for every client.
     pub fn host(&self) -> &str {
         &self.texts.host
+    }
+
+    /// The addresses that its host names. `None` for `*`, and for a host that matches no client.
+    pub fn subnet(&self) -> Option<Subnet> {
+        match self.hosts {
+            Hosts::Within(subnet) => Some(subnet),
+            Hosts::All | Hosts::None => None,
+        }
+    }
+
+    /// Whether its host is a valid `ADDRESS/LENGTH`, which Kafka before 4.4 and Headwater before 0.1.5 do not enforce.
+    pub fn has_cidr_host(&self) -> bool {
+        self.subnet().is_some() && self.host().contains('/')
+    }
+
+    pub(super) fn hosts(&self) -> Hosts {
+        self.hosts
     }
 
     /// The operation that it allows or denies.
@@ -225,17 +253,16 @@ impl Acl {
         self.permission
     }
 
-    /// Whether it covers an operation from a host. Only an ACL that allows implies other operations.
-    pub(super) fn covers(&self, wanted: Operation, host: IpAddr) -> bool {
+    /// Whether it covers an operation. Only an ACL that allows implies other operations.
+    pub(super) fn covers(&self, wanted: Operation) -> bool {
         use Operation::*;
-        let covered = match (self.operation, wanted) {
+        match (self.operation, wanted) {
             (All, _) => true,
             (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => {
                 self.permission == Permission::Allow
             }
             (own, wanted) => own == wanted,
-        };
-        covered && (self.hosts == Hosts::All || self.hosts == Hosts::One(host))
+        }
     }
 }
 
@@ -257,12 +284,4 @@ pub(super) fn decode<T>(
     read: fn(i8) -> Option<T>,
 ) -> Result<T, InvalidAcl> {
     read(code).ok_or(InvalidAcl::Code(field, code))
-}
-
-/// Apache Kafka compares addresses as text, and Java writes all eight groups of IPv6.
-fn java_address(address: IpAddr) -> String {
-    match address {
-        IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
-    }
 }

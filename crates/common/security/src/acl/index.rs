@@ -1,9 +1,11 @@
-//! The ACLs of a cluster, indexed by resource and then by principal.
+//! The ACLs of a cluster, indexed by resource, then by principal, and then by host.
 
+use super::by_host::ByHost;
+use super::host::Hosts;
 use super::trie::Trie;
 use super::{
-    Access, Acl, AclFilter, Decision, EVERYONE, PatternType, Permission, Resource, ResourceType,
-    WILDCARD,
+    Access, Acl, AclFilter, Decision, EVERYONE, Operation, PatternType, Permission, Resource,
+    ResourceType, WILDCARD,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -12,6 +14,8 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub struct Acls {
     by_type: Arc<[Trie<Named>; ResourceType::ALL.len()]>,
+    /// The ACLs that allow WRITE on topics once more, by principal. Each idempotent producer asks whether it has one.
+    writers: Trie<ByHost>,
     count: usize,
 }
 
@@ -22,8 +26,15 @@ struct Named {
     prefixed: ByPrincipal,
 }
 
-/// Each list is sorted and not empty.
-type ByPrincipal = Trie<Vec<Acl>>;
+type ByPrincipal = Trie<List>;
+
+/// The ACLs of one resource and principal. It is never empty.
+#[derive(Clone, Default)]
+struct List {
+    /// Those with the host `*`, sorted. There is at most one for each permission and operation.
+    everywhere: Vec<Acl>,
+    others: ByHost,
+}
 
 impl Acls {
     /// The number of ACLs.
@@ -43,9 +54,13 @@ impl Acls {
 
     /// Whether the set has this ACL.
     pub fn contains(&self, acl: &Acl) -> bool {
-        self.applying(acl.resource())
-            .filter_map(|acls| acls.get(acl.principal()))
-            .any(|list| list.binary_search(acl).is_ok())
+        let resource = acl.resource();
+        let named = self.of(resource.kind).get(resource.name);
+        let list = named.and_then(|named| match resource.pattern {
+            PatternType::Literal => named.literal.get(acl.principal()),
+            PatternType::Prefixed => named.prefixed.get(acl.principal()),
+        });
+        list.is_some_and(|list| list.contains(acl))
     }
 
     /// Adds an ACL, and says whether it is new.
@@ -53,11 +68,7 @@ impl Acls {
         let is_new = !self.contains(&acl);
         if is_new {
             self.count += 1;
-            self.update(&acl, |list| {
-                // Most lists stay at one or two ACLs.
-                list.reserve_exact(1);
-                list.insert(list.partition_point(|other| *other < acl), acl.clone());
-            });
+            self.set(&acl, true);
         }
         is_new
     }
@@ -67,7 +78,7 @@ impl Acls {
         let is_there = self.contains(acl);
         if is_there {
             self.count -= 1;
-            self.update(acl, |list| list.retain(|other| other != acl));
+            self.set(acl, false);
         }
         is_there
     }
@@ -79,7 +90,7 @@ impl Acls {
             .flat_map(Trie::values)
             .flat_map(Named::both)
             .flat_map(Trie::values)
-            .flatten()
+            .flat_map(List::iter)
     }
 
     /// The ACLs that a filter selects. Those of one resource follow each other.
@@ -97,7 +108,7 @@ impl Acls {
             let all = filter.principal.is_none().then(|| acls.values());
             all.into_iter().flatten().chain(named)
         });
-        lists.flatten().filter(|acl| filter.matches(acl))
+        lists.flat_map(List::iter).filter(|acl| filter.matches(acl))
     }
 
     /// The verdict of the ACLs that apply to the whole of `resource`, or `None` if there is no such ACL.
@@ -109,7 +120,8 @@ impl Acls {
         let mut decision = None;
         for acls in self.applying(resource) {
             decision.get_or_insert(Decision::NotAllowed);
-            for acl in covering(acls, access) {
+            for list in acls.get(EVERYONE).into_iter().chain(acls.get(access.principal)) {
+                let Some(acl) = list.decide(access) else { continue };
                 decision = Some(Decision::Acl(acl));
                 if acl.permission() == Permission::Deny {
                     return decision;
@@ -121,10 +133,19 @@ impl Acls {
 
     /// Finds an ACL that allows the access for at least one resource name, and that no other ACL fully overrides.
     pub(super) fn allowing_some(&self, access: &Access<'_>) -> Option<Decision<'_>> {
+        let principals = [EVERYONE, access.principal];
+        let if_allowed =
+            |acl: &Acl| self.decide(access, acl.resource()).filter(Decision::is_allowed);
+        if (access.operation, access.resource_type) == (Operation::Write, ResourceType::Topic) {
+            let writers = principals.iter().filter_map(|principal| self.writers.get(principal));
+            let mut acls = writers.flat_map(|acls| acls.allowing(access.operation, access.host));
+            return acls.find_map(if_allowed);
+        }
         let resources = self.of(access.resource_type).values().flat_map(Named::both);
         resources
-            .filter_map(|acls| self.decide(access, covering(acls, access).next()?.resource()))
-            .find(Decision::is_allowed)
+            .flat_map(|acls| principals.map(|principal| acls.get(principal)?.decide(access)))
+            .flatten()
+            .find_map(if_allowed)
     }
 
     /// The groups of ACLs that apply to the whole of `resource`, broadest first. No group is empty.
@@ -148,9 +169,9 @@ impl Acls {
         &self.by_type[place(kind)]
     }
 
-    /// Changes the list to which an ACL belongs, and removes the entries that become empty.
+    /// Adds an absent ACL or removes a present one, and removes the entries that become empty.
     #[expect(clippy::indexing_slicing, reason = "each resource type has a place")]
-    fn update(&mut self, acl: &Acl, change: impl FnOnce(&mut Vec<Acl>)) {
+    fn set(&mut self, acl: &Acl, is_present: bool) {
         let resource = acl.resource();
         Arc::make_mut(&mut self.by_type)[place(resource.kind)].update(resource.name, |entry| {
             let named = entry.get_or_insert_default();
@@ -159,11 +180,23 @@ impl Acls {
                 PatternType::Prefixed => &mut named.prefixed,
             };
             acls.update(acl.principal(), |list| {
-                change(list.get_or_insert_default());
-                list.take_if(|list| list.is_empty());
+                list.get_or_insert_default().set(acl, is_present);
+                list.take_if(|list| list.everywhere.is_empty() && list.others.is_empty());
             });
             entry.take_if(|named| named.literal.is_empty() && named.prefixed.is_empty());
         });
+        if (resource.kind, acl.permission()) == (ResourceType::Topic, Permission::Allow)
+            && acl.covers(Operation::Write)
+            && acl.hosts() != Hosts::None
+        {
+            let pattern = if resource.pattern == PatternType::Literal { "=" } else { "^" };
+            // The key is unique, because no valid host has two slashes or ends with one.
+            let key = [acl.host(), "//", pattern, resource.name].concat();
+            self.writers.update(acl.principal(), |acls| {
+                acls.get_or_insert_default().set(acl, &key, is_present);
+                acls.take_if(|acls| acls.is_empty());
+            });
+        }
     }
 }
 
@@ -171,13 +204,46 @@ fn place(kind: ResourceType) -> usize {
     kind as usize - ResourceType::Topic as usize
 }
 
-/// The ACLs of a group that cover the principal, the host and the operation of an access.
-fn covering<'a>(acls: &'a ByPrincipal, access: &Access<'_>) -> impl Iterator<Item = &'a Acl> {
-    let of = |principal| acls.get(principal).map(Vec::as_slice).unwrap_or_default();
-    of(EVERYONE)
-        .iter()
-        .chain(of(access.principal))
-        .filter(|acl| acl.covers(access.operation, access.host))
+impl List {
+    /// Finds an ACL that covers the operation and the host of an access. It prefers one that denies.
+    #[inline]
+    fn decide(&self, access: &Access<'_>) -> Option<&Acl> {
+        let mut found = None;
+        for acl in self.everywhere.iter().filter(|acl| acl.covers(access.operation)) {
+            found = Some(acl);
+            if acl.permission() == Permission::Deny {
+                return found;
+            }
+        }
+        if self.others.is_empty() {
+            return found;
+        }
+        self.others.decide(access.operation, access.host).or(found)
+    }
+
+    fn contains(&self, acl: &Acl) -> bool {
+        match acl.hosts() {
+            Hosts::All => self.everywhere.binary_search(acl).is_ok(),
+            Hosts::Within(_) | Hosts::None => self.others.get(acl, acl.host()).is_some(),
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &Acl> {
+        self.everywhere.iter().chain(self.others.iter())
+    }
+
+    fn set(&mut self, acl: &Acl, is_present: bool) {
+        let list = &mut self.everywhere;
+        if acl.hosts() != Hosts::All {
+            self.others.set(acl, acl.host(), is_present);
+        } else if is_present {
+            // Most lists stay at one or two ACLs.
+            list.reserve_exact(1);
+            list.insert(list.partition_point(|other| other < acl), acl.clone());
+        } else {
+            list.retain(|other| other != acl);
+        }
+    }
 }
 
 impl Named {

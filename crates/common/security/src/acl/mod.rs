@@ -12,10 +12,13 @@
 //! # Ok::<(), headwater_security::acl::InvalidAcl>(())
 //! ```
 
+mod by_host;
 mod codes;
 pub mod derived;
 mod entry;
 mod filter;
+mod foreign;
+mod host;
 mod index;
 mod policy;
 mod trie;
@@ -23,6 +26,8 @@ mod trie;
 pub use codes::{Operation, PatternType, Permission, ResourceType};
 pub use entry::{Acl, Fields, InvalidAcl, Resource};
 pub use filter::AclFilter;
+pub use foreign::HostRules;
+pub use host::{InvalidHost, Subnet};
 pub use index::Acls;
 pub use policy::{Access, Decision, Policy};
 
@@ -35,5 +40,7 @@ pub const WILDCARD: &str = "*";
 /// The wildcard principal.
 pub const EVERYONE: &str = "User:*";
 
+#[cfg(test)]
+mod host_tests;
 #[cfg(test)]
 mod tests;

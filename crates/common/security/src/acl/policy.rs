@@ -129,7 +129,7 @@ impl Policy {
     }
 
     /// Decides whether the access is allowed on at least one resource of its type, ignoring the name in `access`. Kafka
-    /// calls this `authorizeByResourceType`. It may scan every resource of the type.
+    /// calls this `authorizeByResourceType`. Except for WRITE on topics, it may scan every resource of the type.
     pub fn decide_for_some<'a>(&self, acls: Option<&'a Acls>, access: &Access<'_>) -> Decision<'a> {
         // Only the ACLs for `*` apply to the empty name.
         match self.decide(acls, &Access { name: "", ..*access }) {

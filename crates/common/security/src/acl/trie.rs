@@ -51,6 +51,12 @@ impl<V> Trie<V> {
         })
     }
 
+    /// The value of the lowest key. Unlike [`Trie::values`], it allocates nothing.
+    pub fn first(&self) -> Option<&V> {
+        std::iter::successors(self.0.as_ref(), |node| Some(&node.children.first()?.1))
+            .find_map(|node| node.value.as_ref())
+    }
+
     /// The values in the order of their keys.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         let (mut root, mut pending) = (self.0.as_deref(), Vec::new());
