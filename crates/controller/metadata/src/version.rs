@@ -64,7 +64,7 @@ pub const ARRIVALS: i16 = 8;
 pub(crate) const UNREGISTER_CONTROLLER: i16 = 8;
 
 /// The level whose brokers enforce ACLs for subnets. The cluster upgrades to it when one is first created.
-pub(crate) const SUBNET_ACLS: i16 = 8;
+pub const SUBNET_ACLS: i16 = 8;
 
 /// The level whose nodes know the configs that Kafka 4.4 has added. The cluster upgrades to it when one is first stored.
 pub(crate) const KAFKA_4_4_CONFIGS: i16 = 8;

@@ -8,6 +8,7 @@ use super::support::{
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, CommandError, CommandReply, ItemResult};
+use headwater_metadata::decide::check_new_acl;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_acls::{
     AclCreationResult, CreateAclsRequest, CreateAclsResponse,
@@ -85,7 +86,7 @@ pub(super) fn create(
         return HandlerResult::Now(request.refused(error, message));
     }
     let acls = request.creations.iter().map(|acl| {
-        Acl::from_fields(Fields {
+        let acl = Acl::from_fields(Fields {
             resource_type: acl.resource_type,
             name: &acl.resource_name,
             pattern: acl.resource_pattern_type,
@@ -94,7 +95,10 @@ pub(super) fn create(
             operation: acl.operation,
             permission: acl.permission_type,
         })
+        .map_err(invalid)?;
+        check_new_acl(&call.view.image, &acl).map(|()| acl)
     });
+    let acls = acls.collect();
     submit(call, acls, Command::CreateAcls, CommandReply::into_items, |outcomes| {
         let results = outcomes.into_iter().map(|one| code_and_message(one.flatten())).map(
             |(error, error_message)| AclCreationResult {
@@ -125,8 +129,9 @@ pub(super) fn delete(
             operation: filter.operation,
             permission: filter.permission_type,
         })
+        .map_err(invalid)
     });
-    submit(call, filters, Command::DeleteAcls, CommandReply::into_acls, |outcomes| {
+    submit(call, filters.collect(), Command::DeleteAcls, CommandReply::into_acls, |outcomes| {
         DeleteAclsResponse {
             filter_results: outcomes.into_iter().map(filter_result).collect(),
             ..Default::default()
@@ -156,22 +161,24 @@ fn filter_result(outcome: ItemResult<Vec<Acl>>) -> DeleteAclsFilterResult {
     }
 }
 
+fn invalid(error: InvalidAcl) -> CommandError {
+    CommandError::new(ErrorCode::InvalidRequest, error.to_string())
+}
+
 /// Sends the valid items to the controller. `respond` gets an outcome for each item, in the request's order.
 fn submit<I, O: 'static, T: 'static>(
     call: &mut Call<'_>,
-    items: impl Iterator<Item = Result<I, InvalidAcl>>,
+    items: Vec<ItemResult<I>>,
     command: fn(Vec<I>) -> Command,
     pick: fn(CommandReply) -> Option<Vec<O>>,
     respond: fn(Vec<ItemResult<O>>) -> T,
 ) -> HandlerResult<T> {
     let mut valid = Vec::new();
-    let checks: Vec<_> = items.map(|item| item.map(|item| valid.push(item))).collect();
+    let checks: Vec<_> = items.into_iter().map(|item| item.map(|item| valid.push(item))).collect();
     let finish = move |decided: ItemResult<Vec<O>>| {
         let mut decided = decided.map(Vec::into_iter);
         let outcomes = checks.iter().map(|check| match (check, &mut decided) {
-            (Err(invalid), _) => {
-                Err(CommandError::new(ErrorCode::InvalidRequest, invalid.to_string()))
-            }
+            (Err(error), _) => Err(error.clone()),
             (Ok(()), Err(error)) => Err(error.clone()),
             (Ok(()), Ok(each)) => {
                 each.next().ok_or(CommandError::bare(ErrorCode::UnknownServerError))

@@ -39,6 +39,7 @@ mod transition;
 
 pub use capacity::{capacity_features, replica_limit, replica_room_feature};
 pub use dispatch::{Decision, decide};
+pub use extensions::check_new_acl;
 pub use features::check_nodes_support;
 pub use placement::{Placer, is_cordoned};
 pub use raise::{RaiseStatus, RaiseWait};

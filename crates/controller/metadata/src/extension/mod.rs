@@ -87,6 +87,7 @@ impl Record {
     /// The minimum level of `headwater.version` at which this record may be written to the metadata log.
     pub fn level(&self) -> i16 {
         match self {
+            Self::Acl(acl) if acl.has_cidr_host() => version::SUBNET_ACLS,
             Self::Acl(_)
             | Self::RemoveAcl(_)
             | Self::Scram(_)

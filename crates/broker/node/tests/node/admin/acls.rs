@@ -90,6 +90,25 @@ fn acls_are_created_found_and_deleted() {
 }
 
 #[test]
+fn a_subnet_decides_at_once_and_an_invalid_one_is_refused() {
+    let mut broker = Broker::start_with(Options::with_acls());
+    let from = |host: &str, permission: Permission| AclCreation {
+        host: text(host),
+        permission_type: permission.code(),
+        ..allowing(ALICE, Operation::Describe, topic("t"))
+    };
+    let alice = broker.connect_as(ALICE);
+    let creations = ["127.0.0.0/33", "127.0.0.0/8", ""].map(|host| from(host, Permission::Allow));
+    assert_eq!(
+        create(&mut broker, creations.into()),
+        [InvalidRequest, ErrorCode::None, InvalidRequest]
+    );
+    assert_eq!(look_up(&mut broker, alice, "t"), UnknownTopicOrPartition);
+    create(&mut broker, vec![from("127.0.0.0/24", Permission::Deny)]);
+    assert_eq!(look_up(&mut broker, alice, "t"), TopicAuthorizationFailed);
+}
+
+#[test]
 fn only_super_users_pass_until_the_metadata_has_caught_up() {
     let mut broker = Broker::start_with(Options::with_acls());
     broker.grant(ALICE, Operation::Describe, topic("t"));

@@ -19,6 +19,7 @@ use crate::command::{CommandError, CommandReply, ItemResult};
 use crate::extension::{Record, ScramChange};
 use crate::image::Image;
 use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX};
+use crate::version;
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::SCRAM_ITERATIONS;
 use headwater_types::ErrorCode;
@@ -96,7 +97,21 @@ fn check_capacity(count: usize, limit: usize, things: &str) -> ItemResult<()> {
     Ok(())
 }
 
+/// Checks the host of an ACL that a client wants to create. The broker calls this too, because a controller of 0.1.4
+/// stores any host.
+///
+/// # Errors
+/// The host is invalid, or it is a new subnet that an older node would not enforce.
+pub fn check_new_acl(image: &Image, acl: &Acl) -> ItemResult<()> {
+    acl.check_host().map_err(|error| invalid(error.to_string()))?;
+    if acl.has_cidr_host() && !image.acls().contains(acl) {
+        features::check_nodes_support(image, version::SUBNET_ACLS)?;
+    }
+    Ok(())
+}
+
 fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
+    check_new_acl(image, acl)?;
     if image.acls().contains(acl) {
         return Ok(None);
     }

@@ -51,18 +51,43 @@ fn scram(user: &str, iterations: Option<u32>) -> ScramChange {
     ScramChange { user: user.into(), hash: ScramHash::Sha512, credential }
 }
 
+/// A cluster at the first level, whose broker supports the levels up to `max_level`.
+fn cluster(max_level: i16) -> Image {
+    let mut world = TestCluster::default();
+    let features = vec![(version::FEATURE.into(), version::FIRST)];
+    world
+        .run(Command::InitializeCluster(InitializeCluster { cluster_id: "c".into(), features }))
+        .unwrap();
+    let features = vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level })];
+    world.run(Command::RegisterBroker(RegisterBroker { features, ..broker(7) })).unwrap();
+    world.image
+}
+
+#[test]
+fn a_new_subnet_must_be_valid_and_known_to_all_nodes() {
+    let from = |host| acl("a").with_host(host).unwrap();
+    let hosts = ["10.0.0.0/8", "10.0.0.0/33", "", "10.0.0.1"];
+    let create = Command::CreateAcls(hosts.map(from).into());
+    for (max_level, expected, level) in [(7, [35, 42, 42, 0], 3), (8, [0, 42, 42, 0], 8)] {
+        let mut image = cluster(max_level);
+        assert_eq!(codes(&mut image, create.clone()), expected);
+        assert_eq!(image.feature_level(version::FEATURE), level);
+    }
+}
+
+#[test]
+fn the_subnets_of_an_older_release_load_and_can_be_deleted() {
+    let stored = ["10.0.0.0/8", "10.0.0.0/33", ""].map(|host| acl("a").with_host(host).unwrap());
+    let store = |image, acl: &Acl| apply(&image, &Record::Acl(acl.clone()).wrap().into());
+    let image = &mut stored.iter().try_fold(cluster(7), store).unwrap();
+    assert_eq!(codes(image, Command::CreateAcls(stored.to_vec())), [0, 42, 42]);
+    let delete = Command::DeleteAcls(stored.iter().map(AclFilter::from).collect());
+    assert_eq!(run(image, 0, delete).unwrap().into_acls().unwrap().concat(), stored);
+    assert!(image.acls().is_empty());
+}
+
 #[test]
 fn the_first_record_raises_the_level_once_all_nodes_support_it() {
-    let cluster = |max_level| {
-        let mut world = TestCluster::default();
-        let features = vec![(version::FEATURE.into(), version::FIRST)];
-        world
-            .run(Command::InitializeCluster(InitializeCluster { cluster_id: "c".into(), features }))
-            .unwrap();
-        let features = vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level })];
-        world.run(Command::RegisterBroker(RegisterBroker { features, ..broker(7) })).unwrap();
-        world.image
-    };
     let create = Command::CreateAcls(vec![acl("a")]);
     let error = run(&mut cluster(2), 0, create.clone()).unwrap_err();
     assert_eq!(error.code, ErrorCode::UnsupportedVersion);
