@@ -116,6 +116,17 @@ async fn copied_acls_follow_the_source_but_local_acls_and_the_fence_do_not() {
 }
 
 #[tokio::test]
+async fn hosts_that_the_source_matches_are_copied_as_they_are() {
+    let (_source, _target, pair) = start_with(&AUTHORIZER, &AUTHORIZER);
+    let acl = Acl::allow("User:alice", Operation::Read, orders()).unwrap();
+    let acls = ["10.0.0.1/8", "2001:db8::/32", "::1"].map(|host| acl.with_host(host).unwrap());
+    assert!(pair.source.admin.create_acls(acls.to_vec()).await.iter().all(Result::is_ok));
+    pair.mirror_topic("orders", 1).await;
+    pair.stop().await;
+    assert_eq!(pair.target.admin.describe_acls(AclFilter::default()).await.unwrap(), acls);
+}
+
+#[tokio::test]
 async fn the_sources_own_denial_of_writes_is_copied_unless_the_topic_has_stopped() {
     let (_source, _target, pair) = start_with(&AUTHORIZER, &AUTHORIZER);
     let (source, target) = (&pair.source.admin, &pair.target.admin);

@@ -1,9 +1,14 @@
 //! The admin client's methods for ACLs.
 
 use super::admin::{AdminClient, single_result};
-use crate::core::AdminError;
 use crate::core::admin::{CreateAcls, DeleteAcls, DescribeAcls};
-use headwater_security::acl::{Acl, AclFilter};
+use crate::core::{AdminError, Destination};
+use headwater_protocol::ApiKey;
+use headwater_security::acl::{Acl, AclFilter, HostRules};
+
+/// Kafka 4.4 and Headwater 0.1.5 added this version of ApiVersions together with ACLs for subnets. A feature level would
+/// not tell, because their brokers enforce a stored subnet at any level.
+const API_VERSIONS_WITH_SUBNETS: i16 = 5;
 
 impl AdminClient {
     /// Lists the ACLs that a filter selects, sorted by resource.
@@ -14,6 +19,23 @@ impl AdminClient {
     /// The cluster has no authorizer, or the caller lacks DESCRIBE on the cluster.
     pub async fn describe_acls(&self, filter: AclFilter) -> Result<Vec<Acl>, AdminError> {
         single_result(self.run_built_in(DescribeAcls::from(filter)).await)
+    }
+
+    /// Finds out how the broker that lists the ACLs compares their hosts with a client's address.
+    ///
+    /// Cancel-safe: it changes nothing.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub async fn acl_host_rules(&self) -> Result<HostRules, AdminError> {
+        let connection = self.client().connection_to(&Destination::Controller).await?;
+        let versions = connection.versions();
+        let range = versions.range(ApiKey::ApiVersions);
+        let mut features = versions.supported_features().iter();
+        Ok(HostRules {
+            has_subnets: range.is_some_and(|range| range.max >= API_VERSIONS_WITH_SUBNETS),
+            has_all_spellings: features.any(|feature| feature.name == "headwater.version"),
+        })
     }
 
     /// Creates ACLs, and returns a result for each, in order. An ACL that already exists is not an error.
