@@ -65,7 +65,7 @@ EXTRAS: Values = {
     "provisioning": {
         "topics": [{"name": "orders", "config": {"retention.bytes": 1 << 40, "cleanup.policy": "compact,delete"}}],
         "users": [{"name": ODD_TEXT, "secret": "123"}],
-        "acls": [{"principal": "User:shop", "operations": ["alter", "describe"], "type": "cluster", "deny": True}],
+        "acls": [{"principal": "User:shop", "operations": ["alter", "describe"], "type": "cluster", "deny": True, "hosts": ["10.0.0.0/8"]}],
     },
 }
 DIGEST = "sha256:" + "0" * 64
@@ -154,7 +154,7 @@ def check_extras() -> None:
     assert [one["command"][2:] for one in pod["initContainers"][2:] + pod["containers"]] == [
         ["config", "alter", "--topic=orders", "--set=cleanup.policy=compact,delete", f"--set=retention.bytes={1 << 40}"],
         ["user", "set", "--password-file=/etc/headwater/users/0", "--", ODD_TEXT],
-        ["acl", "add", "--deny", "--", "User:shop", "alter,describe", "cluster"],
+        ["acl", "add", "--deny", "--host=10.0.0.0/8", "--", "User:shop", "alter,describe", "cluster"],
     ], pod
     assert not rendered(values | {"maintenance": {"enabled": True}}, "Job")
 

@@ -62,7 +62,7 @@ provisioning:
   # Each secret has the key `password`.
   #   - {name: shop, secret: shop-login}
   users: []
-  # As for `headwater acl add`.
+  # As for `headwater acl add`. `hosts: [10.0.0.0/8]` limits an ACL to some addresses or subnets.
   #   - {principal: "User:shop", operations: [read, write], type: topic, name: orders, prefix: false, deny: false}
   acls: []
 

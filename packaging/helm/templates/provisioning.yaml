@@ -23,6 +23,7 @@ and init containers run in order. Each command can be repeated. In maintenance t
 {{- end -}}
 {{- range $wanted.acls -}}
 {{- $add := compact (list "acl" "add" (ternary "" "--prefix" (not .prefix)) (ternary "" "--deny" (not .deny))) -}}
+{{- range .hosts }}{{ $add = append $add (print "--host=" .) }}{{ end -}}
 {{- $commands = append $commands (concat $add (compact (list "--" .principal (join "," .operations) .type .name))) -}}
 {{- end -}}
 
