@@ -90,6 +90,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     let log_level = logging::start(&arguments.log_level).map_err(|error| bad(error.to_string()))?;
     let Loaded { server, security_warnings, .. } =
         headwater_launch::load(&arguments.broker, headwater_launch::Reader::Broker).map_err(bad)?;
+    limit_memory(&server, Servers::Broker);
     if arguments.check {
         security_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         greeting::checked(&server, &check_folders(&server).map_err(bad)?);
@@ -97,7 +98,6 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     }
     headwater_service::warn_if_unoptimised();
     open_files::raise_limit();
-    limit_memory(&server, Servers::Broker);
     check_new_folders(&server).map_err(|text| Failure::new(Outcome::CannotStart, text))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {

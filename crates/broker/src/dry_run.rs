@@ -15,7 +15,7 @@ use headwater_controller::{ControllerHandle, VoterStatus};
 use headwater_log::{
     Disk, DiskError, DiskOptions, LogDirError, MemoryDisk, OpenMode, RealDisk, read_whole,
 };
-use headwater_metadata::config::ServerConfig;
+use headwater_metadata::config::{Layers, ServerConfig, lowered_settings};
 use headwater_metadata::image::{Endpoint, Image, delta};
 use headwater_node::authorizer::AllowAll;
 use headwater_node::quorum::NoQuorum;
@@ -61,6 +61,8 @@ pub fn check_start(server: &ServerConfig) -> Result<StartCheck, StartError> {
     let mut warnings = start::missing_copies(&node);
     warnings.extend(of_folders);
     warnings.extend(min_isr::ignored(server, &node.view().image));
+    let lowered = lowered_settings(Layers::at_start(server));
+    warnings.extend(lowered.iter().filter(|one| one.is_set).map(ToString::to_string));
     let mut advertised = server.advertised_listeners.clone();
     advertised
         .extend(server.advertised_controller.clone().filter(|_| server.uses_quorum_network()));

@@ -211,6 +211,7 @@ pub(crate) fn prepare(
         quorum,
         seed,
     });
+    node.memory().watch_machine(headwater_settings::free_machine_bytes);
     let clock = clock.steadied_by(&node);
     let settings = Arc::clone(&node.view().settings);
     let budget = FrameBudget::new(node.memory());

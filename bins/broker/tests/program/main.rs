@@ -146,6 +146,12 @@ fn check_looks_at_everything_and_starts_nothing() {
         assert!(stdout(&good).contains(line), "{}", stdout(&good));
     }
 
+    std::fs::write(&file, "memory.limit.bytes=134217728\nsocket.request.max.bytes=104857600\n")
+        .unwrap();
+    let limited = run(folder.path(), &["--config", "server.properties", "--check"]);
+    let said = stdout(&limited) + &stderr(&limited);
+    assert!(code(&limited) == 0 && said.contains("lowers socket.request.max.bytes"), "{said}");
+
     std::fs::write(&file, "num.partition=4\n").unwrap();
     let check = ["--config", "server.properties", "--check"];
     assert_eq!(code(&run(folder.path(), &check)), 0, "a start would only warn");

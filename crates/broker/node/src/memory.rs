@@ -2,13 +2,19 @@
 //!
 //! The other subsystems open their own accounts, and so does the shell.
 
+mod replica_room;
+
 use crate::events::NodeEvent;
 use crate::node::{Node, View};
+use crate::outbox::Outbox;
+use crate::start::{registration, registration_command};
 use headwater_metadata::command::{Command, CommandError};
 use headwater_metadata::config::BrokerConfig;
+use headwater_metadata::decide::{replica_limit, replica_room_feature};
 use headwater_settings::{Account, Budget, Charge, Holders, Pool, Usage};
 use headwater_types::{ErrorCode, Now};
 use parking_lot::Mutex;
+use replica_room::{ReplicaRoom, Replicas};
 use std::collections::BTreeMap;
 
 /// A holder's name is cut after this many characters.
@@ -23,6 +29,7 @@ pub(crate) struct MemorySubsystem {
     responses: Account,
     replicas: Account,
     hosted_replicas: Mutex<Charge>,
+    replica_room: Mutex<ReplicaRoom>,
 }
 
 impl MemorySubsystem {
@@ -32,7 +39,8 @@ impl MemorySubsystem {
         let max_bytes = max_bytes.map(|count| count.saturating_mul(BrokerConfig::REPLICA_BYTES));
         replicas.set_max(max_bytes, "max.replicas");
         let responses = pool.account(Budget::Response);
-        Self { hosted_replicas: replicas.charge(0).into(), replicas, responses, pool }
+        let (hosted_replicas, replica_room) = (replicas.charge(0).into(), Mutex::default());
+        Self { hosted_replicas, replica_room, replicas, responses, pool }
     }
 
     /// Whether there is room to encode a response of `bytes`. State can fill the pool, and a response would copy it.
@@ -46,7 +54,7 @@ impl MemorySubsystem {
     }
 
     /// Brings the counts up to date, and reports the refusals.
-    pub fn tick(&self, node: &Node, view: &View, now: Now) {
+    pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         self.count_replicas(view);
         node.groups.coordinator.tick_memory(&view.settings, now);
         node.transactions.coordinator.tick_memory(&view.settings, now);
@@ -54,6 +62,29 @@ impl MemorySubsystem {
         for shortage in self.pool.tick(now.monotonic_ms) {
             node.events().record(NodeEvent::MemoryShortage(shortage));
         }
+        self.register_room(node, view, now, out);
+    }
+
+    /// Tells the controller how many replicas the pool can hold, because any broker may receive the request for them.
+    fn register_room(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        let (Some(max), None) = (view.settings.max_replicas, self.replicas.max()) else { return };
+        let Some(own) = node.own_registration(&view.image) else { return };
+        let Some(registered) = replica_limit(own) else { return };
+        let hosted = view.partitions.size();
+        let room = match view.image.broker_count() {
+            // A single broker checks each request itself, and without a delay.
+            1 => usize::MAX,
+            _ => self.replicas.room() / BrokerConfig::REPLICA_BYTES,
+        };
+        let replicas = Replicas { hosted, room, max, registered };
+        let Some(count) = self.replica_room.lock().next(replicas, now.monotonic_ms) else { return };
+        let mut again = registration(node, own.endpoints.clone(), own.incarnation_id);
+        if count < max {
+            again.features.push(replica_room_feature(count));
+        }
+        // This counts only if the broker has been removed meanwhile.
+        again.fenced = true;
+        out.submit(registration_command(node, again), None);
     }
 
     fn count_replicas(&self, view: &View) {
@@ -101,7 +132,7 @@ impl Node {
     }
 
     /// Checks that the pool has room for this broker's part of the replicas that a command would create. The
-    /// controller knows only `max.replicas`, which assumes that other state leaves room for them.
+    /// controller learns of a shortage only after the next tick.
     ///
     /// # Errors
     /// The memory is short.

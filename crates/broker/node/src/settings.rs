@@ -59,6 +59,7 @@ pub(crate) fn topic_config(
     // has asked for event time there, and it would delete a backfill or the state that a backfill has built.
     let is_changelog = config.cleanup_policy.compact && topic.name.ends_with("-changelog");
     config.retention_by_timestamp &= config.mirroring == Mirroring::No && !is_changelog;
+    config.retention_by_timestamp &= !config.retention_from_arrival;
     Arc::new(config)
 }
 

@@ -19,8 +19,6 @@ use std::sync::Arc;
 /// Eviction begins when the groups use this percentage of their budget. A fixed budget's reserve begins there, which
 /// refuses a single principal from about 80 %.
 const EVICT_FROM_PERCENT: usize = 75;
-/// Without a limit, the budget counts as this large. Nothing else ends the offsets of a compacted or drained topic.
-const UNLIMITED_BYTES: usize = 256 << 20;
 /// It frees memory down to this percentage.
 const EVICT_TO_PERCENT: usize = 65;
 /// After a refusal it frees at least this percentage.
@@ -113,7 +111,11 @@ impl State {
                 current.max(view.settings.memory.bytes(Budget::Groups).unwrap_or(0))
             }
             (None, Some(_)) => return,
-            (None, None) => UNLIMITED_BYTES,
+            // Nothing else ends the offsets of a compacted or drained topic, so they could fill the machine.
+            (None, None) => match node.memory().free_machine_bytes() {
+                Some(free_bytes) => used_bytes.saturating_add(free_bytes),
+                None => return,
+            },
         };
         let percent = |percent: usize| ceiling_bytes / 100 * percent;
         if !has_refused && used_bytes < percent(EVICT_FROM_PERCENT) {

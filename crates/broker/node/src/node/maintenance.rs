@@ -28,7 +28,7 @@ impl Node {
         self.storage.start_background_tasks(self.events(), &view, now, out);
         self.replication.tick(self, &view, now, out);
         self.balancer.tick(self, &view, now, out);
-        self.memory.tick(self, &view, now);
+        self.memory.tick(self, &view, now, out);
         self.groups.tick(self, &view, now, out);
         self.end_round(out);
     }

@@ -299,8 +299,17 @@ impl Partition {
         }
         match error {
             CleanError::Disk(error) => self.handle_cleaning_disk_error(&mut state, error, now),
-            // The pool reports the shortage.
-            CleanError::Memory(_) => state.compaction.back_off(now),
+            CleanError::Memory(shortage) => match shortage.needed_limit_bytes() {
+                Some(bytes) => {
+                    let mib = bytes.div_ceil(1 << 20);
+                    let problem = format!(
+                        "to decompress one of its batches, raise the memory limit to over {mib} MiB"
+                    );
+                    self.mark_uncleanable(&mut state, problem);
+                }
+                // The pool reports the shortage.
+                None => state.compaction.back_off(now),
+            },
             CleanError::Unreadable { .. } | CleanError::OtherMap => {
                 self.mark_uncleanable(&mut state, error.to_string());
             }

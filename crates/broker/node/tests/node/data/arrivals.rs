@@ -38,11 +38,12 @@ fn has_records_after(broker: &mut Broker, ms: u64) -> bool {
 fn only_a_topics_own_retention_counts_event_time() {
     let (week, own) = ("604800000", ("retention.ms", "604800000"));
     let compacted = [own, ("cleanup.policy", "compact,delete")];
-    let cases: [(_, _, &[_], _); 6] = [
+    let cases: [(_, _, &[_], _); 7] = [
         (vec![], "t", &[], true),
         (vec![("log.retention.ms", week)], "t", &[], true),
         (vec![], "t", &[own], false),
         (vec![], "t", &compacted, false),
+        (vec![], "t", &[own, ("headwater.retention.from.arrival", "true")], true),
         (vec![], "app-windows-changelog", &compacted, true),
         (vec![], "app-changelog", &[own], false),
     ];

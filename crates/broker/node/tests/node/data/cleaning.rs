@@ -12,7 +12,7 @@ use headwater_node::{CompactError, NodeEvent, Partition};
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_protocol::records::{
-    BatchBuilder, BatchLimits, BatchOptions, NewRecord, ReceivedBatches,
+    BatchBuilder, BatchLimits, BatchOptions, Codec, NewRecord, ReceivedBatches,
 };
 use headwater_protocol::wire::Records;
 use headwater_types::ErrorCode;
@@ -509,6 +509,40 @@ fn a_damaged_log_does_not_stop_the_others() {
     };
     assert!(told("t").is_uncleanable);
     assert!(!told("other").is_uncleanable);
+}
+
+#[test]
+fn a_batch_that_the_memory_limit_can_never_hold_stops_the_compaction_with_its_cause() {
+    let mut broker = broker_with(vec![("memory.limit.bytes", "67108864")], &[]);
+    let mut batch = BatchBuilder::new(BatchOptions {
+        compression: Codec::Lz4.into(),
+        ..BatchOptions::default()
+    });
+    let value = vec![0; 20 << 20];
+    batch
+        .push(NewRecord {
+            timestamp: broker.now.wall_ms,
+            key: Some(b"k"),
+            value: Some(&value),
+            ..NewRecord::default()
+        })
+        .unwrap();
+    let batch = Records::in_memory(batch.finish().unwrap().into_bytes());
+    let response = broker.request(9, &produce_request(-1, vec![(0, batch)]));
+    assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
+    alter(&mut broker, "cleanup.policy", "compact");
+    let problems = [64 << 20, 256 << 20].map(|limit| {
+        broker.node.memory().resize(limit);
+        broker.compact_now("t").unwrap();
+        clean(&mut broker);
+        broker.node.take_events().into_iter().find_map(|event| match event {
+            NodeEvent::LogUncleanable { problem, .. } => Some(problem),
+            _ => None,
+        })
+    });
+    assert!(problems[0].as_ref().unwrap().ends_with("memory limit to over 77 MiB"), "{problems:?}");
+    let compaction = super::follower::partition(&broker).compaction(broker.now).unwrap();
+    assert_eq!((&problems[1], compaction.clean_end), (&None, 1));
 }
 
 #[test]

@@ -1,13 +1,15 @@
 //! Tests the memory budgets of the coordinators, and of automatic topic creation.
 
 use super::*;
-use headwater_metadata::command::{Command, CreateTopics, NewTopic};
+use headwater_metadata::command::{Command, CommandReply, CreateTopics, NewTopic};
 use headwater_node::NodeEvent;
+use headwater_node::start::registration;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::list_groups::ListGroupsRequest;
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use headwater_settings::Budget;
+use headwater_types::{BrokerId, Uuid};
 
 const BUDGET_BYTES: usize = 400_000;
 
@@ -256,6 +258,41 @@ fn new_replicas_wait_while_other_state_fills_the_pool() {
     let _state = broker.node.memory().account(Budget::Groups).charge(200 << 20);
     assert_eq!(admit("t", 7_000), Err(ErrorCode::ThrottlingQuotaExceeded));
     assert_eq!([admit("t", 1_000), admit("__consumer_offsets", 7_000)], [Ok(()); 2]);
+}
+
+#[test]
+fn the_controller_gives_no_replicas_to_a_broker_whose_pool_is_full() {
+    let settings = vec![("memory.limit.bytes", "268435456")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    let (me, other) = (broker.node.me(), BrokerId(7));
+    let own = broker.image.broker(me).unwrap().clone();
+    let registration = registration(&broker.node, own.endpoints.clone(), own.incarnation_id);
+    broker.command(Command::RegisterBroker(registration));
+    broker.register(other, vec![Uuid([7; 16])]);
+    // The other broker has received this request, so only the controller checks it.
+    let create = |broker: &mut Broker| {
+        broker.advance_time(5_000);
+        broker.tick();
+        let topics = vec![NewTopic {
+            name: "t".into(),
+            partitions: 7_000,
+            replication_factor: 2,
+            ..NewTopic::default()
+        }];
+        let reply =
+            broker.command(Command::CreateTopics(CreateTopics { topics, validate_only: true }));
+        let CommandReply::TopicsCreated(mut results) = reply else { panic!("{reply:?}") };
+        results.remove(0).map(drop).map_err(|error| error.code)
+    };
+    assert_eq!(create(&mut broker), Ok(()));
+    let state = broker.node.memory().account(Budget::Groups).charge(200 << 20);
+    assert_eq!(create(&mut broker), Err(ErrorCode::ThrottlingQuotaExceeded));
+    drop(state);
+    assert_eq!(create(&mut broker), Ok(()));
+    assert_eq!(
+        (broker.image.broker(me).unwrap().epoch, broker.image.is_active(me)),
+        (own.epoch, true)
+    );
 }
 
 #[test]

@@ -103,6 +103,21 @@ fn the_longest_abandoned_groups_give_way_to_new_ones() {
     assert!((0..young).all(|it| committed(&mut broker, &format!("new{it}"), "t") == Ok(0)));
 }
 
+#[test]
+fn without_a_limit_abandoned_groups_give_way_only_if_the_machine_is_short() {
+    let machines: [fn() -> Option<usize>; 3] = [|| None, || Some(1 << 20), || Some(0)];
+    let offsets = machines.map(|free_bytes| {
+        let mut broker = coordinator();
+        broker.node.memory().watch_machine(free_bytes);
+        commit(&mut broker, "old", "t", 0);
+        wait(&mut broker, 30 * DAY_MS);
+        commit(&mut broker, "new", "t", 0);
+        wait(&mut broker, 60_000);
+        ["old", "new"].map(|group| committed(&mut broker, group, "t").unwrap())
+    });
+    assert_eq!(offsets, [[0, 0], [0, 0], [-1, 0]]);
+}
+
 fn evicted(broker: &Broker) -> Vec<String> {
     let groups = broker.node.take_events().into_iter().filter_map(|event| match event {
         NodeEvent::Group { event: Event::Evicted { group, .. } } => Some(group.to_string()),
