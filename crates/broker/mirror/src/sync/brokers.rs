@@ -5,7 +5,7 @@ use super::{Pass, security, split_outcomes};
 use headwater_client::AdminError;
 use headwater_client::admin::{self, ConfigEntry, ConfigSource, DescribeCluster, DescribeConfigs};
 use headwater_metadata::config::{
-    ConfigTable, Layers, describe_broker, is_portable, is_topic_default,
+    Layers, broker_spec, describe_broker, is_portable, is_topic_default,
 };
 use headwater_metadata::image::{ConfigResource, Configs};
 use headwater_protocol::extension::mirror::finding;
@@ -73,7 +73,7 @@ pub(super) async fn check(pass: &Pass<'_>, findings: &mut Findings) {
     for ConfigEntry { name, value, .. } in entries {
         if !is_portable(&name) || is_topic_default(&name) {
             continue;
-        } else if ConfigTable::get().broker(&name).is_none() {
+        } else if broker_spec(&name).is_none() {
             unknown.push(name);
         } else if let Some(value) = value {
             if ours.get(&name).and_then(Option::as_ref) != Some(&value) {

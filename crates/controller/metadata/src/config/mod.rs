@@ -58,7 +58,7 @@ pub(crate) use limited::{item_bytes_max, key_map_bytes_max};
 pub use lints::LintWarning;
 pub use listener_settings::ListenerSettings;
 pub use listeners::{Listener, ListenerError, SecurityProtocol};
-pub use portable::{is_portable, is_topic_default};
+pub use portable::{broker_spec, is_portable, is_topic_default};
 pub use quorum::{QuorumSettings, VoterAddress};
 pub(crate) use recent::sets_recent;
 pub use reference::reference_markdown;

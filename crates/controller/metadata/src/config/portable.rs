@@ -5,7 +5,7 @@ use super::table::ConfigTable;
 use super::topic::broker_names;
 use crate::decide::ConfigRules;
 use crate::image::{ConfigResource, ConfigResourceKind, Configs};
-use headwater_settings::config::Status;
+use headwater_settings::config::{ConfigSpec, Status};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -32,10 +32,26 @@ const OF_INSTALLATION: [&str; 19] = [
     "zookeeper.",
 ];
 
+/// The exceptions, which decide a client's principal and so its ACLs.
+const OF_PRINCIPALS: [&str; 4] = [
+    "principal.builder.class",
+    "sasl.oauthbearer.sub.claim.name",
+    "ssl.client.auth",
+    "ssl.principal.mapping.rules",
+];
+
+/// The definition of a broker setting, which may have a listener's prefix.
+pub fn broker_spec(name: &str) -> Option<&'static ConfigSpec> {
+    super::listener_settings::find_spec(name)
+}
+
 /// Whether clients can notice that a new cluster lacks this broker setting of the old one. That includes unknown names.
 pub fn is_portable(name: &str) -> bool {
-    !OF_INSTALLATION.iter().any(|beginning| name.starts_with(beginning))
-        && ConfigTable::get().broker(name).is_none_or(|spec| spec.status != Status::Inapplicable)
+    match broker_spec(name) {
+        Some(spec) if OF_PRINCIPALS.contains(&spec.name) => true,
+        Some(spec) if spec.status == Status::Inapplicable => false,
+        _ => !OF_INSTALLATION.iter().any(|beginning| name.starts_with(beginning)),
+    }
 }
 
 /// Whether a broker setting is the default of a topic config.
@@ -82,7 +98,7 @@ fn has_effect(kind: ConfigResourceKind, name: &str) -> bool {
         ConfigResourceKind::Topic => table.topic(name),
         ConfigResourceKind::Group => table.group(name),
         ConfigResourceKind::ClientMetrics => table.client_metrics(name),
-        ConfigResourceKind::Broker => super::listener_settings::find_spec(name),
+        ConfigResourceKind::Broker => broker_spec(name),
     };
     spec.is_some_and(|spec| spec.status != Status::Later)
 }
@@ -112,5 +128,7 @@ mod tests {
         let names = ["log.retention.hours", "vendor.x", "log.dirs", "num.io.threads"];
         assert_eq!(names.map(is_portable), [true, true, false, false]);
         assert_eq!(names.map(is_topic_default), [true, false, false, false]);
+        let of_listener = ["listener.name.a.ssl.client.auth", "listener.name.a.ssl.key.password"];
+        assert_eq!(of_listener.map(is_portable), [true, false]);
     }
 }
