@@ -1,7 +1,7 @@
 //! A store without any method that writes. It has its own module, so that no other code can reach the inner store.
 
 use crate::error::Error;
-use crate::store::{Store, Version};
+use crate::store::{Store, Version, WriteTimes};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,5 +34,9 @@ impl ReadOnlyStore {
 
     pub fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
         self.0.list(dir)
+    }
+
+    pub fn write_times(&self, dir: &str) -> Result<WriteTimes, Error> {
+        self.0.write_times(dir)
     }
 }
