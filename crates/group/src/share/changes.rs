@@ -37,6 +37,8 @@ pub enum Step {
     Create {
         /// The group's epoch.
         state_epoch: i32,
+        /// The start offset. With -1, `share.auto.offset.reset` decides.
+        start: i64,
     },
     /// InitializeShareGroupState for an offset reset, or for a partition that may already have valid state.
     Initialize {
@@ -86,7 +88,7 @@ impl Groups {
         let state_epoch = group.epoch();
         let initialize = Step::Initialize { state_epoch, start: -1 };
         let (state_partitions, mut steps) = (group.state_partitions(), Steps::new());
-        let step_for = |partition: &TopicPartition| {
+        let step_for = |partition: &TopicPartition, start| {
             if state_partitions.deleting.contains(&partition.topic) {
                 // Finish the pending deletion of the topic's share state first. The next heartbeat then initialises the
                 // partition.
@@ -94,13 +96,18 @@ impl Groups {
             } else if state_partitions.resetting.contains(partition) {
                 initialize
             } else {
-                Step::Create { state_epoch }
+                Step::Create { state_epoch, start }
             }
         };
         for topic in group.topics().into_iter().filter_map(|name| cluster.topic(name)) {
+            // A partition that is added to one of the group's topics begins at offset 0. Otherwise the group would skip
+            // the records that arrive before its first fetch.
+            let is_known = partitions_of(cluster, topic.id)
+                .any(|it| state_partitions.initialized.contains(&it));
+            let start = if is_known { 0 } else { -1 };
             let missing = partitions_of(cluster, topic.id)
                 .filter(|it| !state_partitions.initialized.contains(it));
-            steps.extend(missing.map(|partition| (partition, step_for(&partition))));
+            steps.extend(missing.map(|partition| (partition, step_for(&partition, start))));
         }
         group.is_initialized = steps.is_empty();
         let missing = steps.iter().filter(|(_, step)| **step != Step::Delete);

@@ -1,6 +1,6 @@
 //! Tests of share group membership: joins, assignments, sessions and failures.
 
-use super::{Beat, Coordinator, alive, assigned, code, create, initialize, joining};
+use super::{Beat, Coordinator, alive, assigned, code, create, create_added, initialize, joining};
 use headwater_group::{Event, Failures, GroupSettings, Notification, Removal};
 use headwater_types::ErrorCode;
 
@@ -115,7 +115,7 @@ fn a_silent_member_is_removed_and_the_empty_group_stays() {
     assert_eq!(it.describe().members.len(), 1);
     let written = it.log.len();
     it.advance_time(1);
-    assert_eq!(it.kinds_from(written), [-14, -13, -10, 11]);
+    assert_eq!(it.kinds_from(written), [-14, -13, -10, 11, 12]);
     let removal = Removal::Silent;
     assert_eq!(
         it.events,
@@ -132,7 +132,7 @@ fn the_assignment_follows_the_topics() {
     it.cluster.put_topic("u", 2);
     it.topics_changed();
     let epoch = it.beat(alive("a", epoch)).member_epoch;
-    assert_eq!(it.end_change(&[]), [(2, 1, create(epoch))]);
+    assert_eq!(it.end_change(&[]), [(2, 1, create_added(epoch))]);
     let grown = it.beat(alive("a", epoch));
     assert_eq!(assigned(&grown), Some(vec![(2, 0), (2, 1)]));
 

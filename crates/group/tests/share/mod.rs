@@ -210,7 +210,12 @@ fn assigned(answer: &ShareGroupHeartbeatResponse) -> Option<Vec<(u8, i32)>> {
 }
 
 fn create(state_epoch: i32) -> Step {
-    Step::Create { state_epoch }
+    Step::Create { state_epoch, start: -1 }
+}
+
+/// The step for a partition that is added to a topic of the group.
+fn create_added(state_epoch: i32) -> Step {
+    Step::Create { state_epoch, start: 0 }
 }
 
 fn initialize(state_epoch: i32, start: i64) -> Step {

@@ -48,8 +48,8 @@ pub(super) fn change(
         let group: Arc<str> = Arc::from(&*group);
         for (partition, step) in steps {
             let op = match step {
-                Step::Create { state_epoch } => {
-                    StateOp::Initialize { state_epoch, start: Offset(-1), fence, is_first: true }
+                Step::Create { state_epoch, start } => {
+                    StateOp::Initialize { state_epoch, start: Offset(start), fence, is_first: true }
                 }
                 Step::Initialize { state_epoch, start } => StateOp::Initialize {
                     state_epoch,

@@ -167,9 +167,9 @@ fn initialize(
         Some(stored) if is_first && is_newer && stored.leader_epoch == LeaderEpoch::NONE => {
             Ok(Some(initial_state(state_epoch, start)))
         }
-        // A start offset of -1 keeps the existing state. If the request's fencing token is newer, rewrite the state to
+        // Only an offset reset replaces any other state. If the request's fencing token is newer, rewrite the state to
         // store the token. That keeps a delayed older request from changing a state that members may now use.
-        Some(stored) if start.0 == -1 => Ok(is_newer.then(|| stored.clone())),
+        Some(stored) if start.0 == -1 || is_first => Ok(is_newer.then(|| stored.clone())),
         // A request with a newer fencing token replaces the state regardless of its state epoch, because the stored
         // epoch may be that of a deleted group.
         Some(_) if is_newer => Ok(Some(initial_state(state_epoch, start))),

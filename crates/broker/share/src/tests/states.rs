@@ -257,6 +257,9 @@ fn a_new_group_does_not_inherit_a_reset_that_came_after_the_deletion() {
 fn a_group_that_has_lost_its_records_keeps_its_progress() {
     let mut coordinator = with_a_leader();
     assert_eq!(coordinator.request(key(1, 2), create_at(at(30))), Ok(None));
+    let (start, fence) = (Offset(0), Some(at(40)));
+    let as_added = StateOp::Initialize { state_epoch: 2, start, fence, is_first: true };
+    assert_eq!(coordinator.request(key(1, 2), as_added), Ok(None));
     assert_eq!(coordinator.request(key(1, 2), read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
 }
 
