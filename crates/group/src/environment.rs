@@ -16,6 +16,12 @@ pub trait ClusterView {
     /// The overrides for one group (config resources of type GROUP).
     fn group_settings(&self, group: &str) -> GroupSettings;
 
+    /// The keys of the client tags that each member of a streams group should have: its
+    /// `streams.rack.aware.assignment.tags`, or else the broker's.
+    fn required_client_tags(&self, _group: &str) -> Vec<Str> {
+        Vec::new()
+    }
+
     /// Looks up a topic by name.
     fn topic(&self, name: &str) -> Option<Topic>;
 
@@ -45,6 +51,12 @@ impl dyn ClusterView + '_ {
                 .streams_initial_rebalance_delay_ms
                 .unwrap_or(broker.initial_rebalance_delay_ms),
             standby_replicas: own.streams_num_standby_replicas.unwrap_or(broker.standby_replicas),
+            task_offset_interval_ms: own
+                .streams_task_offset_interval_ms
+                .unwrap_or(broker.task_offset_interval_ms),
+            acceptable_recovery_lag: own
+                .streams_acceptable_recovery_lag
+                .unwrap_or(broker.acceptable_recovery_lag),
             ..broker
         }
     }
@@ -93,6 +105,10 @@ pub struct GroupSettings {
     pub streams_initial_rebalance_delay_ms: Option<i32>,
     /// `streams.num.standby.replicas`.
     pub streams_num_standby_replicas: Option<i32>,
+    /// `streams.task.offset.interval.ms`.
+    pub streams_task_offset_interval_ms: Option<i32>,
+    /// `streams.acceptable.recovery.lag`.
+    pub streams_acceptable_recovery_lag: Option<i64>,
     /// `share.session.timeout.ms`.
     pub share_session_timeout_ms: Option<i32>,
     /// `share.heartbeat.interval.ms`.
@@ -116,6 +132,10 @@ pub struct StreamsSettings {
     pub initial_rebalance_delay_ms: i32,
     /// The number of standby replicas of each stateful task.
     pub standby_replicas: i32,
+    /// How often members report the changelog offsets of their tasks.
+    pub task_offset_interval_ms: i32,
+    /// The lag, in records, up to which a member treats a task's state as caught up.
+    pub acceptable_recovery_lag: i64,
     /// The maximum number of members.
     pub max_size: usize,
 }
@@ -129,6 +149,8 @@ impl Default for StreamsSettings {
             assignment_interval_ms: 1_000,
             initial_rebalance_delay_ms: 3_000,
             standby_replicas: 0,
+            task_offset_interval_ms: 60_000,
+            acceptable_recovery_lag: 10_000,
             max_size: usize::MAX,
         }
     }

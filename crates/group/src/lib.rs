@@ -39,6 +39,7 @@ mod deadlines;
 mod environment;
 mod event;
 mod groups;
+mod instances;
 mod memory;
 mod metadata_hash;
 mod offsets;

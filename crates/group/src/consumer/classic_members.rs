@@ -87,7 +87,8 @@ impl Groups {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let is_known = group.member(member_id).is_some();
-        if !is_known && group.members_count() >= settings.group_consumer_max_size {
+        let has_place = group.has_place_for(member_id, request.group_instance_id.as_deref());
+        if !has_place && group.members_count() >= settings.group_consumer_max_size {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         let is_nameless = request.member_id.is_empty();

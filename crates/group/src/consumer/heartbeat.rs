@@ -5,11 +5,12 @@
 use super::member_key;
 use super::pattern::{InvalidPattern, TopicPattern};
 use super::reconcile::{CurrentAssignment, MemberState};
-use super::state::{Member, by_topic};
-use super::target::assignment_due_in_ms;
+use super::state::{ConsumerGroup, Member, by_topic};
+use super::target::{assignment_due_in_ms, assignor_of};
 use crate::api::{Caller, Response};
 use crate::classic::java_address;
 use crate::groups::Members;
+use crate::instances::{Admission, Claim, Holder, InstanceError, STATIC_LEAVE_EPOCH};
 use crate::record::Record;
 use crate::{Groups, Settings, Turn};
 use headwater_protocol::extension::group::{asks_for_session_timeout, set_session_timeout};
@@ -27,9 +28,6 @@ const JOIN_EPOCH: i32 = 0;
 
 /// `MemberEpoch` of a member that leaves.
 const LEAVE_EPOCH: i32 = -1;
-
-/// `MemberEpoch` of a static member that leaves temporarily. The member keeps this epoch while it is away.
-pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The maximum number of distinct regular expressions per group. Matching each against all topics blocks the other
 /// groups of the same `__consumer_offsets` partition.
@@ -58,12 +56,8 @@ pub(super) enum Refusal {
     Full(usize),
     #[error("{0} is not a member of the group")]
     UnknownMember(Str),
-    #[error("nobody in the group has the instance id {0}")]
-    UnknownInstance(Str),
-    #[error("{member} cannot join as {instance}: that is {owner}, which has not left")]
-    UnreleasedInstance { member: Str, instance: Str, owner: Str },
-    #[error("{member} is {instance} no longer: {by} is")]
-    FencedInstance { member: Str, instance: Str, by: Str },
+    #[error(transparent)]
+    Instance(#[from] InstanceError),
     #[error(
         "the member names epoch {received} and is in {expected}: it must give up all partitions and join \
          again"
@@ -82,9 +76,8 @@ impl Refusal {
                 ErrorCode::GroupIdNotFound
             }
             Refusal::Full(_) => ErrorCode::GroupMaxSizeReached,
-            Refusal::UnknownMember(_) | Refusal::UnknownInstance(_) => ErrorCode::UnknownMemberId,
-            Refusal::UnreleasedInstance { .. } => ErrorCode::UnreleasedInstanceId,
-            Refusal::FencedInstance { .. } => ErrorCode::FencedInstanceId,
+            Refusal::UnknownMember(_) => ErrorCode::UnknownMemberId,
+            Refusal::Instance(error) => error.code(),
             Refusal::FencedEpoch { .. } => ErrorCode::FencedMemberEpoch,
         }
     }
@@ -129,23 +122,26 @@ impl Groups {
         };
         let owned = request.topic_partitions.as_deref().map(partitions_of);
         self.check_pattern(request)?;
-        self.prepare_consumer_group(
-            turn,
-            &group_id,
-            &member_id,
-            request.member_epoch == JOIN_EPOCH,
-        )?;
+        self.prepare_consumer_group(turn, &member_id, request)?;
         self.admit_to_consumer_group(turn, &group_id, &member_id, request, owned.as_ref())?;
 
         let before = self.member_metadata(&group_id, &member_id);
         let wants = metadata_after(before, caller, request);
         let changed = before.is_none_or(|before| !same_subscription(before, &wants));
         let is_news = before != Some(&wants);
+        let mut has_other_assignor = false;
         if is_news {
+            let settings = turn.world.settings();
+            let assignor = |it: &Self| it.consumer(&group_id).map(|it| assignor_of(it, settings));
+            // Counting the votes reads all members, so do it only if this member changes its vote.
+            let votes =
+                !changed && before.is_some_and(|it| it.server_assignor != wants.server_assignor);
+            let former = if votes { assignor(self) } else { None };
             let key = member_key(&group_id, &member_id);
             turn.emit(self, Record::ConsumerGroupMemberMetadata(key, Some(wants)));
+            has_other_assignor = votes && assignor(self) != former;
         }
-        self.maybe_bump_consumer_epoch(turn, &group_id, changed);
+        self.maybe_bump_consumer_epoch(turn, &group_id, changed || has_other_assignor);
         self.update_target_assignment(turn, &group_id);
         let has_other = self.reconcile(turn, &group_id, &member_id, owned.as_ref(), changed);
 
@@ -211,15 +207,15 @@ impl Groups {
     fn prepare_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,
-        group_id: &Str,
         member_id: &Str,
-        joins: bool,
+        request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<(), Refusal> {
+        let (group_id, joins) = (&request.group_id, request.member_epoch == JOIN_EPOCH);
         let members_max = turn.world.settings().group_consumer_max_size;
         match self.groups.get(group_id).map(|group| &group.members) {
             Some(Members::Consumer(group)) => {
-                let known = group.member(member_id).is_some();
-                if !known && group.members_count() >= members_max {
+                let has_place = group.has_place_for(member_id, request.instance_id.as_deref());
+                if !has_place && group.members_count() >= members_max {
                     return Err(Refusal::Full(members_max));
                 }
                 Ok(())
@@ -250,25 +246,15 @@ impl Groups {
                 None => Err(Refusal::UnknownMember(member_id.clone())),
             };
         };
-        let Some((former_id, former)) = group.static_member(instance_id) else {
-            return if joins { Ok(()) } else { Err(Refusal::UnknownInstance(instance_id.clone())) };
-        };
-        if joins && (former.classic().is_some() || former.epoch() == STATIC_LEAVE_EPOCH) {
-            let former_id = former_id.clone();
-            self.replace_member(turn, group_id, &former_id, member_id);
-            return Ok(());
+        let claim = Claim { instance: instance_id, member: member_id, joins };
+        match (claim.check(group.holder(instance_id))?, group.member(member_id)) {
+            (Admission::Replaces(former_id), _) => {
+                self.replace_member(turn, group_id, &former_id, member_id);
+                Ok(())
+            }
+            (Admission::Holder, Some(member)) => check_epoch(member, request.member_epoch, owned),
+            (Admission::Holder | Admission::New, _) => Ok(()),
         }
-        if former_id == member_id {
-            // The instance id belongs to this member, so only its epoch needs checking. A repeated join passes too,
-            // because the member may have missed the first response.
-            return check_epoch(former, request.member_epoch, owned);
-        }
-        let (member, instance) = (member_id.clone(), instance_id.clone());
-        let other = former_id.clone();
-        Err(match joins {
-            true => Refusal::UnreleasedInstance { member, instance, owner: other },
-            false => Refusal::FencedInstance { member, instance, by: other },
-        })
     }
 
     /// Handles a member that leaves permanently or temporarily.
@@ -281,18 +267,12 @@ impl Groups {
         let Some(group) = self.consumer(&group_id) else {
             return Err(Refusal::UnknownGroup(group_id));
         };
-        let member_id = match &request.instance_id {
-            None if group.member(&request.member_id).is_some() => request.member_id.clone(),
-            None => return Err(Refusal::UnknownMember(request.member_id.clone())),
-            Some(instance) => match group.static_member(instance) {
-                None => return Err(Refusal::UnknownInstance(instance.clone())),
-                Some((by, _)) if *by != request.member_id => {
-                    let (member, instance) = (request.member_id.clone(), instance.clone());
-                    return Err(Refusal::FencedInstance { member, instance, by: by.clone() });
-                }
-                Some((member_id, _)) => member_id.clone(),
-            },
-        };
+        let member_id = request.member_id.clone();
+        if let Some(instance) = &request.instance_id {
+            Claim { instance, member: &member_id, joins: false }.check(group.holder(instance))?;
+        } else if group.member(&member_id).is_none() {
+            return Err(Refusal::UnknownMember(member_id));
+        }
         if request.instance_id.is_some() && request.member_epoch == STATIC_LEAVE_EPOCH {
             self.leave_temporarily(turn, &group_id, &member_id);
         } else {
@@ -312,6 +292,21 @@ impl Groups {
         member_id: &str,
     ) -> Option<&ConsumerGroupMemberMetadataValue> {
         self.consumer(group_id)?.member(member_id)?.metadata()
+    }
+}
+
+impl ConsumerGroup {
+    /// A member with the classic protocol cannot leave temporarily, so it can be replaced at any time.
+    fn holder(&self, instance_id: &str) -> Option<Holder<'_>> {
+        let (member, state) = self.static_member(instance_id)?;
+        let is_replaceable = state.classic().is_some() || state.epoch() == STATIC_LEAVE_EPOCH;
+        Some(Holder { member, is_replaceable })
+    }
+
+    /// Whether the group has this member or this instance id, so that a join does not add a member.
+    pub(super) fn has_place_for(&self, member_id: &str, instance_id: Option<&str>) -> bool {
+        self.member(member_id).is_some()
+            || instance_id.is_some_and(|id| self.static_member(id).is_some())
     }
 }
 

@@ -1,11 +1,11 @@
 //! Handles consumer group members that leave, are replaced, or time out.
 
-use super::heartbeat::STATIC_LEAVE_EPOCH;
 use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};
 use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::deadlines::Deadlines;
 use crate::event::CoordinatorEvent;
+use crate::instances::STATIC_LEAVE_EPOCH;
 use crate::record::Record;
 use crate::tombstones::TombstoneBatch;
 use crate::{ClusterView, Event, Groups, Turn};
@@ -107,6 +107,7 @@ impl Groups {
         let value = Some(current_value(&current));
         let key = member_key(group_id, member_id);
         turn.emit(self, Record::ConsumerGroupCurrentMemberAssignment(key, value));
+        self.set_deadlines(group_id, member_id, |it| it.revoke_ms = None);
     }
 
     /// Updates a member's deadlines and the group's timer.

@@ -1,15 +1,21 @@
 //! The `sticky` assignor: it spreads active tasks evenly over the members, and prefers to keep a task on the member
 //! that has its state.
 
+use super::task_offsets::Offsets;
 use super::tasks::{Role, Task, Tasks};
 use headwater_protocol::wire::Str;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+pub(super) const NAME: &str = "sticky";
 
 /// A member as the assignor sees it.
 pub(super) struct MemberSpec<'a> {
     pub process_id: &'a Str,
     /// The member's previous target assignment.
     pub previous: Option<&'a Tasks>,
+    /// The state on the member's disk. After a restart, nothing else ties the member to its former tasks.
+    pub offsets: &'a Offsets,
 }
 
 /// The tasks of one subtopology.
@@ -49,9 +55,22 @@ struct Plan {
     /// The tasks planned for each member, by member index.
     assignments: Vec<MemberAssignment>,
     processes: Vec<Process>,
-    /// The indexes of the members that previously had each task.
-    previous: BTreeMap<Task, Vec<usize>>,
+    /// The members with a tie to a task: the index of each, and the offset that its state has reached. The tasks have
+    /// the role [`Role::Active`].
+    ties: BTreeMap<(Tie, Task), Vec<(usize, i64)>>,
 }
+
+/// A reason to prefer a member for a task.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Tie {
+    /// Its previous target had the task in this role.
+    Had(Role),
+    /// It has state of the task on its disk.
+    Stores,
+}
+
+const WAS_ACTIVE: Option<Tie> = Some(Tie::Had(Role::Active));
+const WAS_STANDBY: Option<Tie> = Some(Tie::Had(Role::Standby));
 
 struct MemberAssignment {
     process: usize,
@@ -69,7 +88,7 @@ impl Plan {
     fn new(members: &[MemberSpec<'_>]) -> Self {
         let (mut numbers, mut plan) = (
             BTreeMap::new(),
-            Self { assignments: Vec::new(), processes: Vec::new(), previous: BTreeMap::new() },
+            Self { assignments: Vec::new(), processes: Vec::new(), ties: BTreeMap::new() },
         );
         for (index, member) in members.iter().enumerate() {
             let process = *numbers.entry(member.process_id).or_insert(plan.processes.len());
@@ -77,7 +96,12 @@ impl Plan {
             plan.processes.get_mut(process).into_iter().for_each(|process| process.members += 1);
             plan.assignments.push(MemberAssignment { process, tasks: Tasks::new() });
             for task in member.previous.into_iter().flatten() {
-                plan.previous.entry(task.clone()).or_default().push(index);
+                let key = task.as_role(Role::Active);
+                let offset = member.offsets.get(&key).copied().unwrap_or(0);
+                plan.ties.entry((Tie::Had(task.role), key)).or_default().push((index, offset));
+            }
+            for (task, &offset) in member.offsets {
+                plan.ties.entry((Tie::Stores, task.clone())).or_default().push((index, offset));
             }
         }
         plan
@@ -90,14 +114,14 @@ impl Plan {
         // Sort by partition, so that a member that gives up tasks keeps the same partition numbers across
         // subtopologies.
         tasks.sort_by_key(|task| task.partition);
-        for previous_role in [Some(Role::Active), Some(Role::Standby), None] {
-            if previous_role.is_none() {
+        for tie in [WAS_ACTIVE, WAS_STANDBY, Some(Tie::Stores), None] {
+            if tie.is_none() {
                 // Sort the remaining tasks by subtopology, so that each subtopology is spread over all processes.
                 tasks.sort();
             }
             tasks.retain(|task| {
                 let tasks_max = share + usize::from(extra > 0);
-                let Some(count) = self.assign_task(task, previous_role, tasks_max) else {
+                let Some(count) = self.assign_task(task, tie, tasks_max) else {
                     return true;
                 };
                 extra -= usize::from(count > share);
@@ -114,21 +138,20 @@ impl Plan {
             .iter()
             .flat_map(|task| std::iter::repeat_n(task.as_role(Role::Standby), standbys));
         let mut copies: Vec<_> = copies.collect();
-        for (previous_role, tasks_max) in
-            [(Some(Role::Standby), share), (Some(Role::Active), share), (None, usize::MAX)]
-        {
-            copies.retain(|task| self.assign_task(task, previous_role, tasks_max).is_none());
+        for (tie, tasks_max) in [
+            (WAS_STANDBY, share),
+            (WAS_ACTIVE, share),
+            (Some(Tie::Stores), share),
+            (None, usize::MAX),
+        ] {
+            copies.retain(|task| self.assign_task(task, tie, tasks_max).is_none());
         }
     }
 
-    /// Gives a task to the least loaded member with fewer than `tasks_max` tasks. With `previous_role`, only members that
-    /// previously had the task in that role qualify. Returns the member's new task count.
-    fn assign_task(
-        &mut self,
-        task: &Task,
-        previous_role: Option<Role>,
-        tasks_max: usize,
-    ) -> Option<usize> {
+    /// Gives a task to a member with fewer than `tasks_max` tasks. With a `tie`, only members with that tie to the task
+    /// qualify, and the one with the newest state wins. Otherwise the least loaded one does. Returns the member's new
+    /// task count.
+    fn assign_task(&mut self, task: &Task, tie: Option<Tie>, tasks_max: usize) -> Option<usize> {
         let key = task.as_role(Role::Active);
         let load = |number: usize| {
             let assignment = self
@@ -142,12 +165,15 @@ impl Plan {
             // The process's tasks per member, in fixed point with 20 fractional bits.
             Some(((process.tasks.len() << 20) / process.members, assignment.tasks.len(), number))
         };
-        let (_, _, chosen) = match previous_role {
-            Some(role) => {
-                self.previous.get(&task.as_role(role))?.iter().copied().filter_map(load).min()
+        let (_, _, chosen) = match tie {
+            Some(tie) => {
+                let tied = self.ties.get(&(tie, key.clone()))?.iter();
+                let ranked =
+                    tied.filter_map(|&(number, offset)| Some((Reverse(offset), load(number)?)));
+                ranked.min()?.1
             }
-            None => (0..self.assignments.len()).filter_map(load).min(),
-        }?;
+            None => (0..self.assignments.len()).filter_map(load).min()?,
+        };
         let assignment = self.assignments.get_mut(chosen)?;
         self.processes.get_mut(assignment.process)?.tasks.insert(key);
         assignment.tasks.insert(task.clone());
@@ -166,8 +192,12 @@ mod tests {
         counts: &[TaskCount],
         standbys: usize,
     ) -> Vec<Tasks> {
-        let member =
-            |(index, process_id)| MemberSpec { process_id, previous: previous.get::<usize>(index) };
+        let offsets = &Offsets::new();
+        let member = |(index, process_id)| MemberSpec {
+            process_id,
+            previous: previous.get::<usize>(index),
+            offsets,
+        };
         assign(&processes.iter().enumerate().map(member).collect::<Vec<_>>(), counts, standbys)
     }
 

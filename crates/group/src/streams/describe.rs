@@ -1,17 +1,22 @@
 //! Handles StreamsGroupDescribe requests.
 
+use super::assignor;
 use super::refusal::Refusal;
 use super::state::StreamsGroup;
+use super::task_offsets::Offsets;
 use super::tasks::{Role, Task, by_subtopology};
 use crate::api::Response;
 use crate::{ClusterView, Groups, Turn};
 use headwater_protocol::messages::streams_group_describe::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, StreamsGroupDescribeRequest,
-    StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo, Topology,
+    StreamsGroupDescribeResponse, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
 };
 use headwater_protocol::messages::streams_group_records as records;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
+
+/// The `TopologyDescriptionStatus` of a broker that stores no descriptions.
+const NOT_STORED: i8 = 1;
 
 impl Groups {
     pub(crate) fn streams_group_describe(
@@ -30,7 +35,14 @@ impl Groups {
                     error_code: ErrorCode::InvalidGroupId.code(),
                     ..Default::default()
                 },
-                Ok(group) => group.map(|group| group.describe(turn.world)).unwrap_or_default(),
+                Ok(group) => {
+                    let mut described =
+                        group.map(|group| group.describe(turn.world)).unwrap_or_default();
+                    if request.include_topology_description {
+                        described.topology_description_status = NOT_STORED;
+                    }
+                    described
+                }
                 Err(refusal) => DescribedGroup {
                     error_code: refusal.code().code(),
                     error_message: Some(refusal.to_string().into()),
@@ -62,6 +74,8 @@ impl StreamsGroup {
                 ..Default::default()
             }),
             client_tags: pairs(&metadata.client_tags),
+            task_offsets: offsets(&member.offsets.reached),
+            task_end_offsets: offsets(&member.offsets.ends),
             assignment: assignment(member.current().assigned.keys()),
             target_assignment: assignment(member.target().into_iter().flatten()),
             ..Default::default()
@@ -78,6 +92,7 @@ impl StreamsGroup {
             assignment_epoch: self.assignment_epoch(),
             topology,
             members: members.collect(),
+            assignor_name: Some(Str::from_static(assignor::NAME)),
             ..Default::default()
         }
     }
@@ -92,6 +107,16 @@ fn assignment<'a>(tasks: impl Iterator<Item = &'a Task> + Clone) -> Assignment {
         standby_tasks: of(Role::Standby),
         ..Default::default()
     }
+}
+
+fn offsets(offsets: &Offsets) -> Vec<TaskOffset> {
+    let each = offsets.iter().map(|(task, &offset)| TaskOffset {
+        subtopology_id: task.subtopology.clone(),
+        partition: task.partition,
+        offset,
+        ..Default::default()
+    });
+    each.collect()
 }
 
 fn subtopology(one: &records::Subtopology, cluster: &dyn ClusterView) -> Subtopology {

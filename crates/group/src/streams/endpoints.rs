@@ -59,6 +59,7 @@ impl StreamsGroup {
                     .extend(numbers.iter().take_while(|number| **number < count));
             }
         }
+        all.retain(|_, partitions| !partitions.is_empty());
         let each = all.into_iter().map(|(topic, partitions)| TopicPartition {
             topic: topic.clone(),
             partitions: partitions.into_iter().collect(),

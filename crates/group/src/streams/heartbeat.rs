@@ -2,6 +2,7 @@
 //!
 //! The whole request is validated before any coordinator record is written, so a rejected request has no effect.
 
+use super::instances::needs_assignment;
 use super::reconcile::CurrentAssignment;
 use super::refusal::{JOIN_EPOCH, LEAVE_EPOCH, Refusal, check};
 use super::state::StreamsGroup;
@@ -12,18 +13,23 @@ use crate::classic::java_address;
 use crate::consumer::{group_key, member_key};
 use crate::copy::copy_str;
 use crate::groups::{GroupRef, Members};
+use crate::instances::STATIC_LEAVE_EPOCH;
 use crate::record::Record;
 use crate::{ClusterView, Groups, StreamsSettings, Turn};
 use headwater_protocol::Refuse;
 use headwater_protocol::extension::group::{asks_for_session_timeout, set_session_timeout};
 use headwater_protocol::messages::streams_group_heartbeat::{
-    Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
+    Endpoint, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
 };
 use headwater_protocol::messages::streams_group_records::{
     self as records, StreamsGroupMemberMetadataValue, StreamsGroupTopologyValue, TopicInfo,
 };
+use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 use std::sync::Arc;
+
+/// The first version whose clients know the status `MISSING_CLIENT_TAGS`. Older ones fail on it.
+const MISSING_TAGS_FROM: i16 = 1;
 
 /// The response to a member of a streams group, and the topics that the broker must create on the member's behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +53,8 @@ struct ValidHeartbeat {
     configured: Arc<ConfiguredTopology>,
     /// The member's tasks, if the request lists them.
     owned: Option<Tasks>,
+    /// The static member whose place the sender takes.
+    replaced: Option<Str>,
 }
 
 impl Groups {
@@ -64,7 +72,7 @@ impl Groups {
         let settings = turn.world.streams_settings(&request.group_id);
         let checked = if settings.is_enabled { check(request) } else { Err(Refusal::Disabled) };
         let answer = checked.and_then(|()| match request.member_epoch {
-            LEAVE_EPOCH => self.leave_streams_group(turn, request),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.leave_streams_group(turn, request),
             _ => {
                 let admitted = self.admit_to_streams_group(turn.world, request, settings)?;
                 self.update_streams_member(turn, caller, request, admitted, settings)
@@ -108,7 +116,12 @@ impl Groups {
         let told = request.topology.as_ref().map(topology::parse).transpose()?;
         let group = self.find_streams_group(&request.group_id, joins)?;
         let owned = owned_tasks(request);
+        let replaced = match group {
+            Some(group) => group.check_instance(request)?,
+            None => None,
+        };
         match group.and_then(|group| group.member(&request.member_id)) {
+            _ if replaced.is_some() => {}
             Some((member, _)) => {
                 check_epoch(member.current(), request.member_epoch, owned.as_ref())?
             }
@@ -150,7 +163,12 @@ impl Groups {
                 });
             }
         }
-        Ok(ValidHeartbeat { new_topology: told.filter(|_| known.is_none()), configured, owned })
+        Ok(ValidHeartbeat {
+            new_topology: told.filter(|_| known.is_none()),
+            configured,
+            owned,
+            replaced,
+        })
     }
 
     fn update_streams_member(
@@ -158,7 +176,7 @@ impl Groups {
         turn: &mut Turn<'_>,
         caller: &Caller,
         request: &StreamsGroupHeartbeatRequest,
-        ValidHeartbeat { new_topology, configured, owned }: ValidHeartbeat,
+        ValidHeartbeat { new_topology, configured, owned, replaced }: ValidHeartbeat,
         settings: StreamsSettings,
     ) -> Result<StreamsHeartbeatAnswer, Refusal> {
         let (group_id, member_id) = (&request.group_id, &request.member_id);
@@ -170,15 +188,21 @@ impl Groups {
         }
         let group = self.streams(group_id);
         let was_empty = group.is_none_or(StreamsGroup::is_empty);
+        let was_running = group.is_some_and(StreamsGroup::has_running_member);
+        let mut has_changed = false;
+        if let Some(former_id) = replaced {
+            // If the sender is another member already, two members become one, and a target loses its owner.
+            has_changed =
+                former_id != *member_id && group.is_some_and(|it| it.member(member_id).is_some());
+            self.replace_streams_member(turn, group_id, &former_id, member_id);
+        }
+        let group = self.streams(group_id);
         let before = group.and_then(|group| group.member(member_id)).map(|(_, metadata)| metadata);
-        let told =
-            Some(metadata_after(before, caller, request)).filter(|told| Some(told) != before);
-        let has_changed = told.is_some();
-        if has_changed {
-            turn.emit(
-                self,
-                Record::StreamsGroupMemberMetadata(member_key(group_id, member_id), told),
-            );
+        let told = metadata_after(before, caller, request);
+        if before != Some(&told) {
+            has_changed |= needs_assignment(before, &told);
+            let key = member_key(group_id, member_id);
+            turn.emit(self, Record::StreamsGroupMemberMetadata(key, Some(told)));
         }
         if new_topology.is_some() {
             turn.emit(self, Record::StreamsGroupTopology(group_key(group_id), new_topology));
@@ -186,6 +210,7 @@ impl Groups {
         let gone = || Refusal::UnknownGroup(group_id.clone());
         let group = self.streams_mut(group_id).ok_or_else(gone)?;
         group.note_presence(member_id, request.member_epoch == JOIN_EPOCH);
+        group.member_mut(member_id).ok_or_else(gone)?.offsets.update(request);
         let soft = &mut group.transient;
         soft.configured = Some(Arc::clone(&configured));
         soft.endpoints_epoch
@@ -193,6 +218,8 @@ impl Groups {
         if was_empty {
             soft.delayed_until_ms =
                 turn.now.deadline_after(settings.initial_rebalance_delay_ms.into());
+        }
+        if !was_running {
             soft.shutdown_by = None;
         }
         if request.shutdown_application {
@@ -207,7 +234,13 @@ impl Groups {
             .heartbeat_response(request, owned.as_ref(), has_other_tasks, turn.world)
             .ok_or_else(gone)?;
         response.heartbeat_interval_ms = settings.heartbeat_interval_ms;
+        response.task_offset_interval_ms = settings.task_offset_interval_ms;
+        response.acceptable_recovery_lag = settings.acceptable_recovery_lag;
         let statuses = response.status.get_or_insert_default();
+        if caller.api_version >= MISSING_TAGS_FROM {
+            statuses
+                .extend(group.missing_tags(member_id, turn.world.required_client_tags(group_id)));
+        }
         if delay_ms > 0 {
             statuses.push(status::new(
                 status::ASSIGNMENT_DELAYED,
@@ -230,20 +263,23 @@ impl Groups {
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<StreamsHeartbeatAnswer, Refusal> {
         let (group_id, member_id) = (&request.group_id, request.member_id.clone());
-        if self
-            .find_streams_group(group_id, false)?
-            .and_then(|group| group.member(&member_id))
-            .is_none()
-        {
+        let Some(group) = self.find_streams_group(group_id, false)? else {
+            return Err(Refusal::UnknownGroup(group_id.clone()));
+        };
+        group.check_instance(request)?;
+        if group.member(&member_id).is_none() {
             return Err(Refusal::UnknownMember(member_id));
         }
         if let Some(group) = self.streams_mut(group_id).filter(|_| request.shutdown_application) {
             group.transient.shutdown_by.get_or_insert_with(|| copy_str(&member_id));
         }
-        self.remove_streams_members(turn, group_id, std::slice::from_ref(&member_id));
+        match request.member_epoch {
+            STATIC_LEAVE_EPOCH => self.leave_streams_group_temporarily(turn, group_id, &member_id),
+            _ => self.remove_streams_members(turn, group_id, std::slice::from_ref(&member_id)),
+        }
         Ok(StreamsGroupHeartbeatResponse {
             member_id,
-            member_epoch: LEAVE_EPOCH,
+            member_epoch: request.member_epoch,
             ..Default::default()
         }
         .into())
@@ -251,6 +287,18 @@ impl Groups {
 }
 
 impl StreamsGroup {
+    /// The status for a member that lacks some of the `required` client tags.
+    fn missing_tags(&self, member_id: &str, mut required: Vec<Str>) -> Option<Status> {
+        let (_, metadata) = self.member(member_id)?;
+        required.retain(|key| metadata.client_tags.iter().all(|tag| tag.key != *key));
+        if required.is_empty() {
+            return None;
+        }
+        let names: Vec<_> = required.iter().map(|key| format!("client.tag.{key}")).collect();
+        let text = format!("The group requires client tags. Set {}.", names.join(", "));
+        Some(status::new(status::MISSING_CLIENT_TAGS, text))
+    }
+
     /// The parts of the response that come from the group's state.
     fn heartbeat_response(
         &self,
@@ -329,7 +377,7 @@ fn check_epoch(
         || owned.is_some_and(|owned| owned.iter().all(|task| current.assigned.contains_key(task)));
     let is_known = received == JOIN_EPOCH
         || received == current.epoch
-        || received == current.previous_epoch && is_within();
+        || received < current.epoch && received == current.previous_epoch && is_within();
     is_known.then_some(()).ok_or(Refusal::FencedEpoch { received, expected: current.epoch })
 }
 
@@ -348,6 +396,7 @@ fn metadata_after(
         ..Default::default()
     };
     StreamsGroupMemberMetadataValue {
+        instance_id: request.instance_id.as_deref().map(copy_str).or(before.instance_id),
         rack_id: request.rack_id.as_deref().map(copy_str).or(before.rack_id),
         client_id: copy_str(&caller.client_id),
         client_host: java_address(caller.host),

@@ -2,7 +2,7 @@
 //! removals.
 
 use super::assignor::{MemberSpec, assign};
-use super::state::{member_tombstones, target_value};
+use super::state::{StreamsGroup, member_tombstones, target_value};
 use super::tasks::Tasks;
 use super::topology::ConfiguredTopology;
 use crate::consumer::{group_key, member_key};
@@ -21,7 +21,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::Now;
 
 impl Groups {
-    /// Begins a new epoch if the members, the topics or the number of standbys have changed.
+    /// Begins a new epoch if the members, the topics or the assignment's settings have changed.
     pub(super) fn maybe_bump_streams_epoch(
         &mut self,
         turn: &mut Turn<'_>,
@@ -31,18 +31,25 @@ impl Groups {
         members_changed: bool,
     ) {
         let Some(group) = self.streams(group_id) else { return };
-        let standbys = KeyValue {
-            key: Str::from_static("num.standby.replicas"),
-            value: settings.standby_replicas.to_string().into(),
+        let config = |key, value: String| KeyValue {
+            key: Str::from_static(key),
+            value: value.into(),
             ..Default::default()
         };
+        let mut configs =
+            vec![config("num.standby.replicas", settings.standby_replicas.to_string())];
+        let tags = turn.world.required_client_tags(group_id);
+        if !tags.is_empty() {
+            let tags: Vec<&str> = tags.iter().map(|tag| &**tag).collect();
+            configs.push(config("rack.aware.assignment.tags", tags.join(",")));
+        }
         let validated = group.topology.as_ref().filter(|_| configured.problem.is_none());
         let mut metadata = StreamsGroupMetadataValue {
             epoch: group.epoch(),
             metadata_hash: configured.metadata_hash,
             validated_topology_epoch: validated.map_or(-1, |topology| topology.epoch),
-            last_assignment_configs: Some(vec![standbys]),
-            ..Default::default()
+            last_assignment_configs: Some(configs),
+            ..group.metadata.clone().unwrap_or_default()
         };
         if members_changed || group.metadata.as_ref() != Some(&metadata) {
             metadata.epoch = metadata.epoch.saturating_add(1);
@@ -80,6 +87,7 @@ impl Groups {
         let specs = group.members().map(|(_, member, metadata)| MemberSpec {
             process_id: &metadata.process_id,
             previous: member.target(),
+            offsets: &member.offsets.reached,
         });
         let targets = assign(
             &specs.collect::<Vec<_>>(),
@@ -152,10 +160,22 @@ impl Groups {
             epoch: group.epoch().saturating_add(1),
             ..group.metadata.clone().unwrap_or_default()
         };
+        let assignment_epoch = metadata.epoch;
         for tombstone in members.iter().flat_map(|id| member_tombstones(group_id, id)) {
             turn.emit(self, tombstone);
         }
         turn.emit(self, Record::StreamsGroupMetadata(group_key(group_id), Some(metadata)));
+        if self.streams(group_id).is_some_and(StreamsGroup::is_empty) {
+            // An empty group has nothing to assign. Without a timestamp, its next member waits for no assignment interval.
+            let value = StreamsGroupTargetAssignmentMetadataValue {
+                assignment_epoch,
+                ..Default::default()
+            };
+            turn.emit(
+                self,
+                Record::StreamsGroupTargetAssignmentMetadata(group_key(group_id), Some(value)),
+            );
+        }
     }
 
     /// Handles the group's timer: removes members that missed their session or revocation deadline.
@@ -214,13 +234,17 @@ impl Groups {
         }
     }
 
-    fn set_streams_deadlines(&mut self, group_id: &str, member_id: &str, deadlines: Deadlines) {
-        let Some(place) =
-            self.streams_mut(group_id).and_then(|group| group.deadlines_mut(member_id))
+    pub(super) fn set_streams_deadlines(
+        &mut self,
+        group_id: &str,
+        member_id: &str,
+        deadlines: Deadlines,
+    ) {
+        let Some(member) = self.streams_mut(group_id).and_then(|group| group.member_mut(member_id))
         else {
             return;
         };
-        *place = deadlines;
+        member.deadlines = deadlines;
         if let Some(first_ms) = deadlines.first_ms() {
             self.timers.schedule(Timer::Streams { group: copy_str(group_id) }, first_ms);
         }

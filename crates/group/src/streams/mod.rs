@@ -4,26 +4,31 @@
 //! and internal topics, `assignor` computes the target assignment, and `reconcile` moves a member one step towards that
 //! assignment.
 //!
-//! As in Apache Kafka 4.3.1 there are no static members, warm-up tasks, topic patterns or updates of a topology.
+//! As in Apache Kafka 4.4 there are no warm-up tasks, topic patterns or updates of a topology.
 
 mod assignor;
 mod describe;
 mod endpoints;
 mod heartbeat;
+mod instances;
 mod membership;
 mod offsets;
 mod reconcile;
 mod refusal;
 mod state;
+mod task_offsets;
 mod tasks;
 mod topology;
 
 pub use heartbeat::StreamsHeartbeatAnswer;
 pub(crate) use state::StreamsGroup;
 
+use self::task_offsets::TaskOffsets;
 use crate::groups::{Group, Members};
+use crate::memory::FREE_BYTES;
 use crate::record::Record;
 use crate::{ClusterView, Groups};
+use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 use std::collections::BTreeSet;
@@ -75,6 +80,19 @@ impl Groups {
         for group_id in reverted.iter().filter_map(Record::streams_group).collect::<BTreeSet<_>>() {
             self.restore_streams_deadlines(now, cluster, group_id);
         }
+    }
+
+    /// The member whose state a heartbeat replaces, and the memory that the heartbeat's task offsets add.
+    pub(crate) fn streams_member_growth<'a>(
+        &'a self,
+        request: &'a StreamsGroupHeartbeatRequest,
+    ) -> (&'a Str, usize) {
+        let group = self.streams(&request.group_id);
+        let holder = group.and_then(|group| group.holder(request));
+        let id = holder.map_or(&request.member_id, |holder| holder.member);
+        let known = group.and_then(|group| group.member(id)).map(|(member, _)| &member.offsets);
+        let before = known.map_or(0, TaskOffsets::memory_bytes);
+        (id, TaskOffsets::bytes_after(known, request).saturating_sub(before.max(FREE_BYTES)))
     }
 
     /// Makes each group recheck its topics at its next heartbeat.

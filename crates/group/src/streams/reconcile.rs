@@ -86,8 +86,15 @@ impl StreamsGroup {
             return None;
         }
         let is_wanted = |task: &Task| member.target().is_some_and(|target| target.contains(task));
+        let is_free = |task: &Task| !self.is_unreleased(member_id, &metadata.process_id, task);
+        // A task changes its role in one response, so that the member keeps the task's stores open. So a standby stays
+        // until it becomes active, and an active task becomes a standby while it is being revoked.
+        let stays = |task: &Task| is_wanted(task) || is_wanted(&task.as_role(Role::Active));
         let (mut assigned, revoking): (TaskEpochs, TaskEpochs) =
-            current.assigned.clone().into_iter().partition(|(task, _)| is_wanted(task));
+            current.assigned.clone().into_iter().partition(|(task, _)| stays(task));
+        let standbys = revoking.keys().map(|task| task.as_role(Role::Standby));
+        let demoted = standbys.filter(|task| is_wanted(task) && is_free(task));
+        assigned.extend(demoted.map(|task| (task, current.epoch)));
         if may_have(&revoking) {
             return Some(CurrentAssignment {
                 state: UNREVOKED_TASKS,
@@ -103,9 +110,11 @@ impl StreamsGroup {
             .flatten()
             .filter(|task| !current.assigned.contains_key(task))
         {
-            match self.is_unreleased(member_id, &metadata.process_id, task) {
-                true => state = UNRELEASED_TASKS,
-                false => drop(assigned.insert(task.clone(), target_epoch)),
+            if is_free(task) {
+                assigned.remove(&task.as_role(Role::Standby));
+                assigned.insert(task.clone(), target_epoch);
+            } else {
+                state = UNRELEASED_TASKS;
             }
         }
         let previous_epoch =

@@ -1,11 +1,13 @@
 //! The reasons for rejecting a heartbeat, and the request checks that need no group state.
 
 use super::topology::{ID_BYTES_MAX, TASKS_MAX};
+use crate::instances::{InstanceError, STATIC_LEAVE_EPOCH};
 use headwater_protocol::messages::streams_group_heartbeat::{
-    StreamsGroupHeartbeatRequest, TaskIds,
+    StreamsGroupHeartbeatRequest, TaskIds, TaskOffset,
 };
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
+use std::collections::BTreeSet;
 use thiserror::Error;
 
 /// `MemberEpoch` of a member that joins.
@@ -32,6 +34,8 @@ pub(super) enum Refusal {
     Full(usize),
     #[error("{0} is not a member of the group.")]
     UnknownMember(Str),
+    #[error(transparent)]
+    Instance(#[from] InstanceError),
     #[error(
         "The member names epoch {received} and is in {expected}. It must give up all tasks and join again."
     )]
@@ -47,6 +51,7 @@ impl Refusal {
             Self::UnknownGroup(_) | Self::OtherKind(_) => ErrorCode::GroupIdNotFound,
             Self::Full(_) => ErrorCode::GroupMaxSizeReached,
             Self::UnknownMember(_) => ErrorCode::UnknownMemberId,
+            Self::Instance(error) => error.code(),
             Self::FencedEpoch { .. } => ErrorCode::FencedMemberEpoch,
         }
     }
@@ -59,6 +64,7 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let is_empty = |list: &&Option<Vec<TaskIds>>| list.as_ref().is_some_and(Vec::is_empty);
     let owned = || lists.iter().copied().flatten().flatten();
+    let reports = || request.task_offsets.iter().chain(&request.task_end_offsets);
     let broken = [
         (
             owned().map(|ids| ids.partitions.len()).sum::<usize>() > TASKS_MAX
@@ -70,8 +76,12 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
             "MemberId and GroupId must not be empty.",
         ),
         (request.rack_id.as_deref().is_some_and(blank), "RackId must not be empty."),
-        (request.instance_id.is_some(), "Static membership is not yet supported."),
-        (request.member_epoch < LEAVE_EPOCH, "There is no such MemberEpoch."),
+        (request.instance_id.as_deref().is_some_and(blank), "InstanceId must not be empty."),
+        (
+            request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none(),
+            "Only a member with an InstanceId can leave temporarily.",
+        ),
+        (request.member_epoch < STATIC_LEAVE_EPOCH, "There is no such MemberEpoch."),
         (
             joins && request.rebalance_timeout_ms == -1,
             "A joining member must send its RebalanceTimeoutMs.",
@@ -86,16 +96,24 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
             "A member sends all lists of tasks or none.",
         ),
         (
-            request.task_offsets.is_some() || request.task_end_offsets.is_some(),
-            "TaskOffsets are not supported yet.",
+            reports().any(|list| {
+                list.len() > TASKS_MAX
+                    || list.iter().any(|it| it.subtopology_id.len() > ID_BYTES_MAX)
+            }),
+            "The member reports offsets of tasks that no topology can have.",
         ),
         (
-            request.warmup_tasks.iter().flatten().next().is_some(),
-            "WarmupTasks are not supported yet.",
+            reports().any(|list| repeats_a_task(list)),
+            "The member reports two offsets for one task.",
         ),
     ];
     broken
         .into_iter()
         .find(|(is_broken, _)| *is_broken)
         .map_or(Ok(()), |(_, text)| Err(Refusal::Invalid(text)))
+}
+
+fn repeats_a_task(list: &[TaskOffset]) -> bool {
+    let mut seen = BTreeSet::new();
+    list.iter().any(|it| !seen.insert((&it.subtopology_id, it.partition)))
 }

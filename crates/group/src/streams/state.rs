@@ -2,6 +2,7 @@
 //! have removed earlier ones.
 
 use super::reconcile::CurrentAssignment;
+use super::task_offsets::TaskOffsets;
 use super::tasks::{Role, Tasks, from_record, to_record};
 use super::topology::{ConfiguredTopology, source_topics};
 use crate::consumer::{group_key, member_key};
@@ -39,7 +40,7 @@ pub(super) struct TransientState {
     pub configured: Option<Arc<ConfiguredTopology>>,
     /// The end of the initial rebalance delay, on the monotonic clock. Until then the group waits for more members.
     pub delayed_until_ms: u64,
-    /// The member that has asked the whole application to shut down. The request stands until the group is empty.
+    /// The member that has asked the whole application to shut down. The request stands while any member runs.
     pub shutdown_by: Option<Str>,
     /// Changes whenever an endpoint's tasks change. It is seeded from the wall clock, so that it differs from the value
     /// that members got from an earlier coordinator.
@@ -55,6 +56,7 @@ pub(crate) struct Member {
     current: Option<CurrentAssignment>,
     pub(super) deadlines: Deadlines,
     pub(super) presence: Presence,
+    pub(super) offsets: TaskOffsets,
 }
 
 /// The signs of life that a member has given since this coordinator loaded the group.
@@ -157,8 +159,8 @@ impl StreamsGroup {
         }
     }
 
-    pub(super) fn deadlines_mut(&mut self, id: &str) -> Option<&mut Deadlines> {
-        self.members.get_mut(id).map(|member| &mut member.deadlines)
+    pub(super) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
+        self.members.get_mut(id)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -249,7 +251,11 @@ impl StreamsGroup {
             let (target, current) = (member.target().map_or(0, Tasks::len), member.current());
             let tasks = target + current.assigned.len() + current.revoking.len();
             let metadata = member.metadata.as_ref().map_or(0, message_bytes);
-            MEMBER_BYTES + texts_bytes([id]) + metadata + tasks * ENTRY_BYTES
+            MEMBER_BYTES
+                + texts_bytes([id])
+                + metadata
+                + tasks * ENTRY_BYTES
+                + member.offsets.memory_bytes()
         });
         MEMBERS_BYTES + self.topology_bytes() + members.sum::<usize>()
     }

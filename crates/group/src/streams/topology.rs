@@ -37,6 +37,7 @@ pub(super) mod status {
     pub const MISSING_INTERNAL_TOPICS: i8 = 3;
     pub const SHUTDOWN_APPLICATION: i8 = 4;
     pub const ASSIGNMENT_DELAYED: i8 = 5;
+    pub const MISSING_CLIENT_TAGS: i8 = 6;
 
     /// Builds a status from its code and a detail message.
     pub fn new(status_code: i8, detail: impl Into<super::Str>) -> super::wire::Status {

@@ -178,6 +178,31 @@ fn alive_as(member: &str, instance: &str, epoch: i32) -> ConsumerGroupHeartbeatR
 }
 
 #[test]
+fn a_static_member_returns_to_a_full_group() {
+    let mut coordinator = coordinator(&[("a", 1)]);
+    coordinator.cluster.settings.group_consumer_max_size = 1;
+    let first = coordinator.beat(joining_as("m1", "one"));
+    assert_eq!(coordinator.refusal(joining_as("m2", "one")), ErrorCode::UnreleasedInstanceId);
+    coordinator.beat(alive_as("m1", "one", -2));
+    assert_eq!(coordinator.refusal(joining_as("m2", "two")), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(coordinator.beat(joining_as("m2", "one")), first);
+}
+
+#[test]
+fn a_static_member_that_returns_with_another_assignor_causes_a_new_assignment() {
+    let mut coordinator = coordinator(&[("a", 1)]);
+    let (first, _) = coordinator.beat(joining_as("m0", "one"));
+    for (former, member, assignor, epoch) in
+        [("m0", "m1", "uniform", first), ("m1", "m2", "range", first + 1)]
+    {
+        coordinator.beat(alive_as(former, "one", -2));
+        let server_assignor = Some(assignor.into());
+        let join = ConsumerGroupHeartbeatRequest { server_assignor, ..joining_as(member, "one") };
+        assert_eq!(coordinator.beat(join).0, epoch, "{assignor}");
+    }
+}
+
+#[test]
 fn a_returning_static_member_keeps_its_assignment() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining_as("m1", "one"));

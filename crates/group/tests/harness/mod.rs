@@ -27,6 +27,7 @@ const BATCH_BYTES_MAX: usize = 1_048_588;
 pub struct Cluster {
     pub settings: Settings,
     pub group_settings: BTreeMap<String, GroupSettings>,
+    pub required_client_tags: Vec<Str>,
     /// How often the coordinator has read a partition's racks.
     pub rack_lookups: Arc<AtomicUsize>,
     topics: BTreeMap<Str, Topic>,
@@ -72,6 +73,10 @@ impl ClusterView for Cluster {
 
     fn group_settings(&self, group: &str) -> GroupSettings {
         self.group_settings.get(group).copied().unwrap_or_default()
+    }
+
+    fn required_client_tags(&self, _: &str) -> Vec<Str> {
+        self.required_client_tags.clone()
     }
 
     fn topic(&self, name: &str) -> Option<Topic> {
@@ -280,6 +285,10 @@ impl Coordinator {
     fn end_of(&self, batches: usize) -> EndOffset {
         let records = self.log[..batches].iter().map(Vec::len).sum::<usize>();
         EndOffset(i64::try_from(records).unwrap())
+    }
+
+    pub fn groups(&self) -> &Groups {
+        self.shard.machine()
     }
 
     /// How many batches are not committed yet.

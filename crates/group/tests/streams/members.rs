@@ -1,7 +1,7 @@
 //! Tests how members of a streams group join, leave and commit offsets.
 
 use crate::harness::Coordinator;
-use crate::streams::{Beat, alive, coordinator, having, joining};
+use crate::streams::{Beat, alive, coordinator, having, joining, numbers};
 use headwater_group::{Api, GroupSettings, Response};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::offset_commit::{
@@ -18,7 +18,12 @@ fn group_of_one() -> (Coordinator, i32) {
     (group, epoch)
 }
 
-fn commit(group: &mut Coordinator, member: &str, epoch: i32, partition_index: i32) -> ErrorCode {
+pub(super) fn commit(
+    group: &mut Coordinator,
+    member: &str,
+    epoch: i32,
+    partition_index: i32,
+) -> ErrorCode {
     let partitions = vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
     let request = OffsetCommitRequest {
         group_id: "app".into(),
@@ -67,6 +72,25 @@ fn a_task_moves_after_its_member_has_revoked_it() {
         group.streams_refusal(having("a", first, &[0, 1], &[])),
         ErrorCode::FencedMemberEpoch
     );
+}
+
+#[test]
+fn a_task_changes_its_role_in_one_response() {
+    let mut group = coordinator(&[("in", 2), ("store", 2)]);
+    group.cluster.settings.streams.standby_replicas = 1;
+    let mut beat = |request| {
+        let response = group.streams_heartbeat(request).response;
+        (response.member_epoch, numbers(response.active_tasks).zip(numbers(response.standby_tasks)))
+    };
+    let (a, _) = beat(joining("a"));
+    let (b, tasks) = beat(joining("b"));
+    assert_eq!(tasks, Some((vec![], vec![0])));
+    assert_eq!(beat(alive("a", a)), (a, Some((vec![0], vec![1]))));
+    assert_eq!(beat(having("b", b, &[], &[0])).1, None, "a has not confirmed the revocation");
+    beat(having("a", a, &[0], &[1]));
+    assert_eq!(beat(having("b", b, &[], &[0])).1, Some((vec![1], vec![0])));
+    beat(alive("a", -1));
+    assert_eq!(beat(having("b", b, &[1], &[0])).1, Some((vec![0, 1], vec![])));
 }
 
 #[test]
@@ -181,7 +205,8 @@ fn invalid_heartbeats_are_rejected() {
         (having("a", epoch, &[7], &[]), ErrorCode::InvalidRequest),
         (having("b", epoch, &[0; 50_001], &[]), ErrorCode::InvalidRequest),
         (Beat { topology: None, ..joining("a") }, ErrorCode::InvalidRequest),
-        (Beat { instance_id: Some("i".into()), ..joining("a") }, ErrorCode::InvalidRequest),
+        (Beat { instance_id: Some(" ".into()), ..joining("a") }, ErrorCode::InvalidRequest),
+        (alive("a", -2), ErrorCode::InvalidRequest),
         (Beat { group_id: "other".into(), ..alive("a", epoch) }, ErrorCode::GroupIdNotFound),
     ] {
         assert_eq!(group.streams_refusal(request.clone()), error, "{request:?}");

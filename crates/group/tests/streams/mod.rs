@@ -1,7 +1,9 @@
 //! Tests streams groups through the requests and responses of their members.
 
 mod convergence;
+mod instances;
 mod members;
+mod reports;
 mod topologies;
 
 use crate::harness::{Cluster, Coordinator};

@@ -65,6 +65,7 @@ mod share_group_offsets;
 mod share_group_state;
 mod streams_group_describe;
 mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod support;
 mod sync_group;
 mod tier;
@@ -224,6 +225,9 @@ pub(crate) static TABLE: &[Api] = &[
         share_group_offsets::describe),
     api!(alter_share_group_offsets::AlterShareGroupOffsetsRequest => share_group_offsets::alter),
     api!(delete_share_group_offsets::DeleteShareGroupOffsetsRequest => share_group_offsets::delete),
+    api!(streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest =>
+        streams_group_topology_description_update::handle),
+    api!(unregister_controller::UnregisterControllerRequest => members::unregister_controller),
     api!(mirror::MirrorRequest => mirror::handle),
     api!(tier::TierRequest => tier::handle),
     api!(set_aside::SetAsideRequest => set_aside::handle),

@@ -15,8 +15,13 @@ pub(super) fn handle(
     request: StreamsGroupDescribeRequest,
 ) -> HandlerResult<StreamsGroupDescribeResponse> {
     let says_operations = request.include_authorized_operations;
-    let api = |group_ids| {
-        Api::StreamsGroupDescribe(StreamsGroupDescribeRequest { group_ids, ..Default::default() })
+    let include_topology_description = request.include_topology_description;
+    let api = move |group_ids| {
+        Api::StreamsGroupDescribe(StreamsGroupDescribeRequest {
+            group_ids,
+            include_topology_description,
+            ..Default::default()
+        })
     };
     let pick = |response| {
         response_of!(StreamsGroupDescribe)(response).map(|answer| answer.groups).unwrap_or_default()

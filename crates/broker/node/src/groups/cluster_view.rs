@@ -23,8 +23,9 @@ impl ClusterView for View {
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
-        let resource = ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) };
-        let Some(configs) = self.image.configs(&resource) else { return GroupSettings::default() };
+        let Some(configs) = self.image.configs(&resource_of(group)) else {
+            return GroupSettings::default();
+        };
         // The controller validated the values when they were set.
         let int = |name: &str| configs.get(name)?.trim().parse().ok();
         GroupSettings {
@@ -36,9 +37,29 @@ impl ClusterView for View {
             streams_assignment_interval_ms: int("streams.assignment.interval.ms"),
             streams_initial_rebalance_delay_ms: int("streams.initial.rebalance.delay.ms"),
             streams_num_standby_replicas: int("streams.num.standby.replicas"),
+            streams_task_offset_interval_ms: int("streams.task.offset.interval.ms"),
+            streams_acceptable_recovery_lag: configs
+                .get("streams.acceptable.recovery.lag")
+                .and_then(|text| text.trim().parse().ok()),
             share_session_timeout_ms: int("share.session.timeout.ms"),
             share_heartbeat_interval_ms: int("share.heartbeat.interval.ms"),
             share_assignment_interval_ms: int("share.assignment.interval.ms"),
+        }
+    }
+
+    fn required_client_tags(&self, group: &str) -> Vec<Str> {
+        let configs = self.image.configs(&resource_of(group));
+        match configs.and_then(|configs| configs.get("streams.rack.aware.assignment.tags")) {
+            Some(list) => list
+                .split(',')
+                .map(str::trim)
+                .filter(|tag| !tag.is_empty())
+                .map(Str::from)
+                .collect(),
+            None => {
+                let tags = &self.settings.group_streams_rack_aware_assignment_tags;
+                tags.iter().map(|tag| Str::from(tag.as_str())).collect()
+            }
         }
     }
 
@@ -67,6 +88,10 @@ impl ClusterView for View {
     }
 }
 
+fn resource_of(group: &str) -> ConfigResource {
+    ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) }
+}
+
 /// The cluster as seen with the sender's permissions, so that a regex subscription matches only topics that the sender
 /// may describe. As in Kafka, the permissions of the member that triggers the matching apply to the whole group.
 pub(super) struct AuthorizedView {
@@ -86,6 +111,10 @@ impl ClusterView for AuthorizedView {
 
     fn group_settings(&self, group: &str) -> GroupSettings {
         self.view.group_settings(group)
+    }
+
+    fn required_client_tags(&self, group: &str) -> Vec<Str> {
+        self.view.required_client_tags(group)
     }
 
     fn topic(&self, name: &str) -> Option<Topic> {
@@ -145,6 +174,8 @@ pub(crate) fn settings(broker: &BrokerConfig) -> Settings {
             initial_rebalance_delay_ms: broker.group_streams_initial_rebalance_delay_ms,
             standby_replicas: broker.group_streams_num_standby_replicas,
             max_size: broker.group_streams_max_size,
+            task_offset_interval_ms: broker.group_streams_task_offset_interval_ms,
+            acceptable_recovery_lag: broker.group_streams_acceptable_recovery_lag,
         },
         share: ShareSettings {
             session_timeout_ms: broker.group_share_session_timeout_ms,

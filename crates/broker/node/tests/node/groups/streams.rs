@@ -1,12 +1,17 @@
-//! Tests that the broker creates the internal topics of a streams group.
+//! Tests the broker's part in streams groups: internal topics, settings, and the versions of the messages.
 
 use super::{code, coordinator_with};
 use crate::support::{Broker, Options};
-use headwater_metadata::command::Command;
+use headwater_metadata::command::{
+    Command, ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges,
+};
 use headwater_metadata::extension::{QuotaChange, QuotaEntity, QuotaKey};
+use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
+use headwater_protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
 use headwater_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
 };
+use headwater_protocol::messages::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
 use headwater_types::ErrorCode;
 
 fn broker() -> Broker {
@@ -96,4 +101,70 @@ fn internal_topics_wait_for_the_mutation_quota() {
     broker.advance_time(10_000);
     broker.request(0, &second);
     assert!(broker.image.topic_id("second").is_some());
+}
+
+#[test]
+fn members_get_the_groups_settings_or_else_the_brokers() {
+    let settings = vec![
+        ("group.streams.task.offset.interval.ms", "20000"),
+        ("group.streams.acceptable.recovery.lag", "7"),
+        ("group.streams.rack.aware.assignment.tags", "zone"),
+    ];
+    let mut broker = coordinator_with(Options { settings, ..Options::default() });
+    let told = |broker: &mut Broker, version| {
+        let response = broker.request(version, &joining("g-store-changelog", 0));
+        let tags = response.status.into_iter().flatten().filter(|it| it.status_code == 6);
+        let tags: String = tags
+            .map(|it| it.status_detail.replace("The group requires client tags. ", ""))
+            .collect();
+        (response.task_offset_interval_ms, response.acceptable_recovery_lag, tags)
+    };
+    assert_eq!(told(&mut broker, 0), (20_000, -1, String::new()));
+    assert_eq!(told(&mut broker, 1), (20_000, 7, "Set client.tag.zone.".into()));
+    let changes = [
+        ("streams.task.offset.interval.ms", "30000"),
+        ("streams.acceptable.recovery.lag", "5000000000"),
+        ("streams.rack.aware.assignment.tags", "a, b"),
+    ]
+    .map(|(name, value)| ConfigChange {
+        name: name.into(),
+        op: ConfigOp::Set,
+        value: Some(value.into()),
+    });
+    let resource = ConfigResource { kind: ConfigResourceKind::Group, name: "g".into() };
+    let resources = vec![ResourceChanges { resource, changes: changes.into() }];
+    broker.command(Command::IncrementalAlterConfigs(IncrementalAlterConfigs {
+        resources,
+        validate_only: false,
+    }));
+    assert_eq!(
+        told(&mut broker, 1),
+        (30_000, 5_000_000_000, "Set client.tag.a, client.tag.b.".into())
+    );
+}
+
+#[test]
+fn no_description_of_a_topology_is_asked_for_or_stored() {
+    let mut broker = broker();
+    assert!(!broker.request(1, &joining("g-store-changelog", 0)).topology_description_required);
+    let update = StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: "g".into(),
+        member_id: "a".into(),
+        ..Default::default()
+    };
+    assert_eq!(code(broker.request(0, &update).error_code), ErrorCode::UnsupportedVersion);
+    for (version, is_wanted, assignor, status) in
+        [(0, false, None, 0), (1, false, Some("sticky"), 0), (1, true, Some("sticky"), 1)]
+    {
+        let request = StreamsGroupDescribeRequest {
+            group_ids: vec!["g".into()],
+            include_topology_description: is_wanted,
+            ..Default::default()
+        };
+        let group = broker.request(version, &request).groups.remove(0);
+        assert_eq!(
+            (group.assignor_name.as_deref(), group.topology_description_status),
+            (assignor, status)
+        );
+    }
 }
