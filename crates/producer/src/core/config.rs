@@ -108,6 +108,10 @@ pub struct ProducerConfig {
     /// keyless records go to other partitions if any are available (KIP-794). It has no effect if it is zero (the
     /// default) or adaptive partitioning is off.
     pub availability_timeout: Duration,
+    /// `client.rack`: the producer's rack, or an empty string.
+    pub rack: String,
+    /// `partitioner.rack.aware`: keyless records go to partitions whose leader is in that rack, while one is available.
+    pub is_rack_aware: bool,
     /// A custom partitioner, consulted first for records without an explicit partition.
     pub partitioner: Option<Arc<dyn super::CustomPartitioner>>,
     /// `interceptor.classes`: interceptors that see each record and its outcome, called in this order.
@@ -145,6 +149,8 @@ impl ProducerConfig {
             ignore_keys: false,
             adaptive_partitioning: true,
             availability_timeout: Duration::ZERO,
+            rack: String::new(),
+            is_rack_aware: false,
             partitioner: None,
             interceptors: Vec::new(),
             seed: None,
@@ -226,6 +232,9 @@ impl ProducerConfig {
             return conflict(
                 "delivery.timeout.ms must be at least linger.ms and request.timeout.ms together",
             );
+        }
+        if self.is_rack_aware && self.rack.trim().is_empty() {
+            return conflict("partitioner.rack.aware=true needs client.rack");
         }
         compress(self.compression, b"").map_err(ConfigError::Compression)?;
         Ok(())

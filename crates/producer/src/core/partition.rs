@@ -64,6 +64,8 @@ pub(super) struct Partition<T> {
     /// Whether the oldest batch has waited longer than the availability timeout. The partitioner then prefers other
     /// partitions for keyless records.
     pub lags: bool,
+    /// Whether the partitioner prefers it for its leader's rack.
+    pub is_near: bool,
     /// No batch is sent before this time.
     pub resume_ms: u64,
     pub backoff: Backoff,
@@ -91,6 +93,7 @@ impl<T> Partition<T> {
             queued_at: None,
             timer_ms: None,
             lags: false,
+            is_near: false,
             resume_ms: 0,
             backoff: Backoff::new(policy, seed),
             identity: None,

@@ -443,7 +443,7 @@ impl<T: Clone> Producer<T> {
 
     /// Applies updated cluster metadata.
     pub fn update_metadata(&mut self, now_ms: u64, cluster: &Cluster) {
-        for topic in self.topics.update_metadata(cluster, self.config.backoff, &mut self.random) {
+        for topic in self.topics.update_metadata(cluster, &self.config, &mut self.random) {
             self.repartition(topic);
         }
         self.queues.retain(|&broker, queue| {

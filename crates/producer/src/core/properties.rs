@@ -10,12 +10,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// Every setting that [`ProducerConfig::set`] accepts, or rejects with a specific reason.
-const KEYS: [&str; 31] = [
+const KEYS: [&str; 34] = [
     "acks",
     "batch.size",
     "bootstrap.servers",
     "buffer.memory",
     "client.id",
+    "client.rack",
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
@@ -33,6 +34,7 @@ const KEYS: [&str; 31] = [
     "partitioner.availability.timeout.ms",
     "partitioner.class",
     "partitioner.ignore.keys",
+    "partitioner.rack.aware",
     "reconnect.backoff.max.ms",
     "reconnect.backoff.ms",
     "request.timeout.ms",
@@ -49,7 +51,6 @@ const KEYS: [&str; 31] = [
 const IGNORED_SETTINGS: &[&str] = &[
     "auto.include.jmx.reporter",
     "buffer.memory.allocation.strategy",
-    "client.rack",
     "key.serializer",
     "transaction.timeout.ms",
     "value.serializer",
@@ -149,6 +150,7 @@ impl ProducerConfig {
             "bootstrap.servers" => self.bootstrap_servers = setting.value.to_owned(),
             "buffer.memory" => self.buffer_bytes = setting.number()?,
             "client.id" => self.client_id = setting.value.to_owned(),
+            "client.rack" => self.rack = setting.value.to_owned(),
             "compression.gzip.level" => self.set_level(Codec::Gzip, setting)?,
             "compression.type" => {
                 let codec = Codec::from_name(setting.value)
@@ -187,6 +189,7 @@ impl ProducerConfig {
             }
             "metadata.cluster.check.enable" => self.checks_brokers = setting.boolean()?,
             "partitioner.ignore.keys" => self.ignore_keys = setting.boolean()?,
+            "partitioner.rack.aware" => self.is_rack_aware = setting.boolean()?,
             "reconnect.backoff.max.ms" => self.reconnect_backoff.max_ms = setting.number()?,
             "reconnect.backoff.ms" => self.reconnect_backoff.initial_ms = setting.number()?,
             "request.timeout.ms" => self.request_timeout = setting.millis()?,
@@ -210,10 +213,6 @@ impl ProducerConfig {
                 return Err(setting.not_supported(
                     "Java's classes cannot be loaded; ProducerConfig::partitioner takes one in Rust",
                 ));
-            }
-            "partitioner.rack.aware" if setting.boolean() == Ok(false) => {}
-            "partitioner.rack.aware" => {
-                return Err(setting.not_supported("the partitioner does not know racks"));
             }
             _ if IGNORED_SETTINGS.contains(&key) => {}
             _ => {

@@ -6,7 +6,7 @@ use super::partitioner::{StickyPartition, partition_for_key, random_partition};
 use super::producer::ProducerIdAndEpoch;
 use super::record::Record;
 use super::{CustomPartitioner, ProducerConfig};
-use headwater_client::{BackoffPolicy, Cluster};
+use headwater_client::Cluster;
 use headwater_protocol::wire::Str;
 use headwater_types::{SplitMix64, TopicId};
 use std::collections::BTreeMap;
@@ -136,7 +136,7 @@ impl<T> Topics<T> {
     pub fn update_metadata(
         &mut self,
         cluster: &Cluster,
-        backoff: BackoffPolicy,
+        config: &ProducerConfig,
         random: &mut SplitMix64,
     ) -> Vec<usize> {
         let mut resized = Vec::new();
@@ -168,7 +168,7 @@ impl<T> Topics<T> {
             }
             // Partitions are numbered from 0 without gaps.
             while topic.partitions.len() < topic.count {
-                topic.partitions.push(Partition::new(backoff, random.draw()));
+                topic.partitions.push(Partition::new(config.backoff, random.draw()));
             }
             for (index, partition) in topic.partitions.iter_mut().enumerate() {
                 let described =
@@ -179,6 +179,9 @@ impl<T> Topics<T> {
                     partition.resume_ms = 0;
                 }
                 partition.leader = leader;
+                partition.is_near = config.is_rack_aware
+                    && leader.and_then(|id| cluster.broker(id)?.rack.as_ref())
+                        == Some(&config.rack);
                 partition.established &= !is_recreated;
             }
         }
@@ -260,8 +263,16 @@ impl<T> Topic<T> {
             return partition;
         }
         let any_is_fine = all.iter().any(is_fine);
+        let is_near = |partition: &Partition<T>| partition.is_near && is_fine(partition);
+        let any_is_near = partitioner.config.is_rack_aware && all.iter().any(is_near);
         let loads = all.iter().map(|partition| {
-            let takes = if any_is_fine { is_fine(partition) } else { partition.leader.is_some() };
+            let takes = if any_is_near {
+                is_near(partition)
+            } else if any_is_fine {
+                is_fine(partition)
+            } else {
+                partition.leader.is_some()
+            };
             takes.then_some(partition.batches.len())
         });
         let drawn =

@@ -64,6 +64,7 @@ const IGNORED_PREFIXES: &[&str] = &[
     "sasl.login.refresh.",
     "sasl.login.retry.",
     "sasl.mechanism.",
+    "sasl.oauthbearer.allow.unverified.",
     "sasl.oauthbearer.clock.skew.seconds",
     "sasl.oauthbearer.config",
     "sasl.oauthbearer.expected.",

@@ -138,6 +138,7 @@ impl Brokers {
             node_id,
             host: Str::from_static("host"),
             port: 9_092,
+            rack: Some(Str::from(format!("rack-{node_id}").as_str())),
             ..Default::default()
         });
         let partitions = self.leaders.iter().zip(0..).map(|(&leader_id, partition_index)| {

@@ -404,6 +404,28 @@ fn keys_decide_the_partition_and_keyless_records_stick_to_one() {
 }
 
 #[test]
+fn keyless_records_prefer_the_leaders_in_the_producers_rack() {
+    for (rack, is_rack_aware, expected) in [
+        ("rack-2", true, [false, true, false]),
+        ("rack-2", false, [true; 3]),
+        ("elsewhere", true, [true; 3]),
+    ] {
+        let config =
+            ProducerConfig { rack: rack.into(), is_rack_aware, batch_bytes: 300, ..lingering(0) };
+        let mut harness = Harness::new(config, 3);
+        for number in 0..30 {
+            // Each record fills a whole batch.
+            let value = format!("{number:250}");
+            let opening = || Opening { token: number, now_ms: harness.now_ms };
+            harness.producer.push(&Record::to(TOPIC).value(&value), 5, opening).unwrap();
+        }
+        harness.heal();
+        assert_eq!([0, 1, 2].map(|index| !numbers(&harness, index).is_empty()), expected, "{rack}");
+    }
+    assert!(ProducerConfig { is_rack_aware: true, ..lingering(0) }.check().is_err());
+}
+
+#[test]
 fn an_idle_topic_is_forgotten() {
     let mut harness = Harness::new(lingering(0), 1);
     harness.push(0, 0).unwrap();
