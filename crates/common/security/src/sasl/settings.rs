@@ -117,7 +117,17 @@ impl ServerSettings {
                 let warning = "sasl.oauthbearer.jwks.endpoint.url uses http, so anyone on the way can replace the keys";
                 self.warnings.push(warning.to_owned());
             }
-            self.oauth = Some((source, expected_claims(lookup)?));
+            let expected = expected_claims(lookup)?;
+            let waived = [
+                ("issuer", expected.issuer.is_none()),
+                ("audience", expected.audiences.is_empty()),
+            ];
+            for (claim, _) in waived.into_iter().filter(|(_, is_waived)| *is_waived) {
+                self.warnings.push(format!(
+                    "tokens of any {claim} are accepted: set sasl.oauthbearer.expected.{claim}"
+                ));
+            }
+            self.oauth = Some((source, expected));
         }
         let session_max_ms = number(lookup, "connections.max.reauth.ms", 0)?;
         self.enabled.push(Enabled { mechanism, modules, session_max_ms });

@@ -302,6 +302,22 @@ fn cve_2026_110952_and_110985_a_signed_token_needs_the_expected_claims() {
 }
 
 #[test]
+fn a_claim_is_unchecked_only_if_it_is_waived_and_not_expected() {
+    for (claim, name, other) in [("iss", "issuer", "aud"), ("aud", "audience", "iss")] {
+        let waiver = format!("sasl.oauthbearer.allow.unverified.{name}");
+        let expected = format!("sasl.oauthbearer.expected.{name}");
+        assert!(settings(&[(&waiver, "false"), (&expected, "")]).is_err());
+        let waived = server(&[(&waiver, "true"), (&expected, "")]);
+        assert!(waived.settings().warnings().iter().any(|it| it.contains(&expected)));
+        let foreign = token(1, json!({claim: "them"}));
+        assert!(with_token(&waived, &foreign).is_ok());
+        assert!(with_token(&waived, &token(1, json!({claim: null}))).is_ok());
+        assert!(with_token(&waived, &token(1, json!({other: "them"}))).is_err());
+        assert!(with_token(&server(&[(&waiver, "true")]), &foreign).is_err());
+    }
+}
+
+#[test]
 fn new_keys_replace_the_old_ones_unless_they_are_damaged() {
     let server = server(&[]);
     let accepted = || [1, 2].map(|seed| with_token(&server, &token(seed, json!({}))).is_ok());
