@@ -1,9 +1,8 @@
 //! `ExtractField` and `ValueToKey`, which make a key or a value from fields.
 
-use super::FLAT_NAMES;
 use crate::cache::Plans;
-use crate::data::{self, Row, Side, at, entries, entry, take, with_fields};
-use crate::error::Result;
+use crate::data::{self, Row, Side, at, entries, entry, take};
+use crate::error::{Result, failure};
 use crate::plugin::{Built, Transform, WITH_DEFAULTS, names};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
 use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings};
@@ -15,7 +14,7 @@ const SYNTAX: Setting =
         .or("V1");
 const FIELDS: Setting = Setting::new("fields", Kind::List, "The fields of the key.").required();
 pub(crate) const FIELD_SETTINGS: &[Setting] = &[FIELD, SYNTAX, WITH_DEFAULTS];
-pub(crate) const KEY_SETTINGS: &[Setting] = &[FIELDS, WITH_DEFAULTS, FLAT_NAMES];
+pub(crate) const KEY_SETTINGS: &[Setting] = &[FIELDS, WITH_DEFAULTS, SYNTAX];
 
 struct ExtractField {
     side: Side,
@@ -25,12 +24,17 @@ struct ExtractField {
 }
 
 pub(crate) fn field(settings: &Settings, side: Side) -> Built {
-    let path = match (settings.text(SYNTAX), settings.text(FIELD)) {
-        ("V2", path) => steps(path).ok_or_else(|| Finding::new(FIELD.name, "a ` is not closed"))?,
-        (_, name) => vec![name.to_owned()],
-    };
+    let path = path(settings, FIELD, settings.text(FIELD))?;
     let with_defaults = settings.flag(WITH_DEFAULTS);
     Ok(Box::new(ExtractField { side, path, with_defaults, plans: Plans::default() }))
+}
+
+/// The steps to a field that `setting` names.
+fn path(settings: &Settings, setting: Setting, name: &str) -> Result<Vec<String>, Finding> {
+    match settings.text(SYNTAX) {
+        "V2" => steps(name).ok_or_else(|| Finding::new(setting.name, "a ` is not closed")),
+        _ => Ok(vec![name.to_owned()]),
+    }
 }
 
 /// Splits a path at its dots. A step between backticks may hold dots.
@@ -90,20 +94,32 @@ impl Transform for ExtractField {
 }
 
 struct ValueToKey {
-    fields: Vec<ByteString>,
+    /// Each field of the key, with its path in the value.
+    fields: Vec<(ByteString, Vec<String>)>,
     with_defaults: bool,
     plans: Plans<KeyPlan>,
 }
 
 struct KeyPlan {
     row: Row,
-    positions: Vec<usize>,
-    key: Row,
+    fields: Vec<KeyField>,
     schema: Schema,
 }
 
+struct KeyField {
+    name: ByteString,
+    /// Each step's position in its struct, and the value that replaces null there.
+    steps: Vec<(usize, Value)>,
+    is_optional: bool,
+}
+
 pub(crate) fn key(settings: &Settings) -> Built {
-    let (fields, with_defaults) = (names(settings, FIELDS)?, settings.flag(WITH_DEFAULTS));
+    let mut fields = Vec::new();
+    for name in names(settings, FIELDS)? {
+        let path = path(settings, FIELDS, &name)?;
+        fields.push((name, path));
+    }
+    let with_defaults = settings.flag(WITH_DEFAULTS);
     Ok(Box::new(ValueToKey { fields, with_defaults, plans: Plans::default() }))
 }
 
@@ -111,24 +127,77 @@ impl Transform for ValueToKey {
     fn apply(&mut self, record: &mut Record) -> Result<bool> {
         let Data { schema, value, .. } = &mut record.value;
         let Some(schema) = schema else {
-            let entries = entries(value)?;
-            let copy = |name: &ByteString| (name.clone().into(), entry(entries, name).clone());
-            record.key = Data::schemaless(Value::Map(self.fields.iter().map(copy).collect()));
+            entries(value)?;
+            let copy = |(name, path): &(ByteString, Vec<String>)| {
+                Ok((name.clone().into(), nested_entry(value, path)?.clone()))
+            };
+            let key = self.fields.iter().map(copy).collect::<Result<_>>()?;
+            record.key = Data::schemaless(Value::Map(key));
             return Ok(true);
         };
-        let plan = self.plans.get(schema, || {
-            let fields = self.fields.iter().map(|name| data::field(schema, name));
-            let fields = fields.collect::<Result<Vec<_>>>()?;
-            let positions = fields.iter().map(|field| field.index()).collect();
-            let key = with_fields(SchemaBuilder::new(Type::Struct), fields).build()?;
-            let row = Row::new(schema, false)?;
-            Ok(KeyPlan { row, positions, key: Row::new(&key, self.with_defaults)?, schema: key })
-        })?;
-        let values = plan.row.open(value)?;
-        let mut key =
-            Value::Struct(plan.positions.iter().map(|it| at(values, *it).clone()).collect());
-        plan.key.open(&mut key)?;
-        record.key = Data::new(plan.schema.clone(), key);
+        let plan =
+            self.plans.get(schema, || KeyPlan::new(schema, &self.fields, self.with_defaults))?;
+        plan.row.open(value)?;
+        let key = plan.fields.iter().map(|field| field.copy(value)).collect::<Result<_>>()?;
+        record.key = Data::new(plan.schema.clone(), Value::Struct(key));
         Ok(true)
+    }
+}
+
+fn nested_entry<'a>(mut value: &'a Value, path: &[String]) -> Result<&'a Value> {
+    for name in path {
+        value = match value {
+            Value::Map(entries) => entry(entries, name),
+            Value::Null => break,
+            other => return Err(failure!("expected an object, found {}", other.type_name())),
+        };
+    }
+    Ok(value)
+}
+
+impl KeyPlan {
+    fn new(
+        value: &Schema,
+        paths: &[(ByteString, Vec<String>)],
+        with_defaults: bool,
+    ) -> Result<Self> {
+        let (mut key, mut fields) = (SchemaBuilder::new(Type::Struct), Vec::new());
+        for (name, path) in paths {
+            let (mut schema, mut steps) = (value.clone(), Vec::new());
+            for step in path {
+                let field = data::field(&schema, step)?;
+                let (index, inner) = (field.index(), field.schema().into_owned());
+                // As in Java, `replace.null.with.default` counts only for the last step.
+                let keeps_null =
+                    !with_defaults && inner.is_optional() && steps.len() + 1 == path.len();
+                let default = inner.default_value().filter(|_| !keeps_null);
+                steps.push((index, default.cloned().unwrap_or_default()));
+                schema = inner;
+            }
+            fields.push(KeyField { name: name.clone(), steps, is_optional: schema.is_optional() });
+            key = key.field(&**name, schema);
+        }
+        Ok(Self { row: Row::new(value, false)?, fields, schema: key.build()? })
+    }
+}
+
+impl KeyField {
+    fn copy<'a>(&'a self, mut value: &'a Value) -> Result<Value> {
+        for (index, default) in &self.steps {
+            value = match value {
+                Value::Struct(values) => {
+                    Some(at(values, *index)).filter(|it| !it.is_null()).unwrap_or(default)
+                }
+                Value::Null if self.is_optional => break,
+                other => {
+                    return Err(failure!(
+                        "{} needs a struct, found {}",
+                        &*self.name,
+                        other.type_name()
+                    ));
+                }
+            };
+        }
+        Ok(value.clone())
     }
 }

@@ -14,9 +14,9 @@ pub(crate) mod timestamp;
 
 use headwater_connector::Setting;
 
-/// Java ignores this setting outside `ExtractField`, and then finds no nested field.
+/// Java ignores this setting outside `ExtractField` and `ValueToKey`, and then finds no nested field.
 const FLAT_NAMES: Setting = Setting::refused(
     "field.syntax.version",
-    "only ExtractField reads paths; apply Flatten first to reach a nested field",
+    "only ExtractField and ValueToKey read paths; apply Flatten first to reach a nested field",
 )
 .or("V1");

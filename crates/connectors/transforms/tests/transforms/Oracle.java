@@ -1,5 +1,5 @@
 // Applies Java's transforms to the records of cases.txt, and writes each `<` line of that file anew.
-// With the folders of Kafka 4.3's jars and of Debezium's plugins for PostgreSQL and MongoDB:
+// With the folders of Kafka 4.4's jars and of Debezium's plugins for PostgreSQL and MongoDB:
 //   java -cp "$KAFKA/libs/*:$PLUGINS/postgres/*:$PLUGINS/mongodb/*" Oracle.java cases.txt
 
 import com.fasterxml.jackson.databind.*;
