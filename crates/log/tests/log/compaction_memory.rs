@@ -1,7 +1,7 @@
 //! Tests compaction under a memory limit.
 
 use crate::common::*;
-use crate::compaction::{NOW, Pair, clean, close, compacted, found, map, put};
+use crate::compaction::{NOW, Pair, batch, clean, close, compacted, found, map, put};
 use headwater_log::internal::BatchMemory;
 use headwater_log::*;
 use headwater_protocol::records::*;
@@ -59,4 +59,33 @@ fn a_stored_batch_that_the_memory_cannot_hold_only_delays_the_compaction() {
     let _everything = pool.account(Budget::Groups).charge(128 << 20);
     clean(&mut log, &mut map(), NOW).unwrap();
     assert_eq!(found(&log), [(1, "a".to_owned())]);
+}
+
+/// Kafka 4.4 gives this message for a record with a key of 1 byte and a value of 1,000.
+#[test]
+fn only_compressed_records_are_held_to_the_decompressed_limit() {
+    let (small, large) = ("v".repeat(999), "v".repeat(1000));
+    let refusal = "Invalid record size: 1008 exceeds the configured maximum record size of 1007.";
+    let limited =
+        LogConfig { max_decompressed_message_bytes: 1007, cleanup_compact: false, ..roomy() };
+    for config in [
+        LogConfig { record_validation: RecordValidation::Header, ..limited.clone() },
+        LogConfig { compression: CompressionChoice::Uncompressed, ..limited.clone() },
+        LogConfig { compression: CompressionChoice::Snappy, ..limited.clone() },
+        limited,
+    ] {
+        for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+            let (_disk, mut log) = new_log(config.clone());
+            let options = BatchOptions { compression: codec.into(), ..BatchOptions::default() };
+            put(&mut log, &[("a", Some(small.as_str())); 50], options);
+            let sent = vec![batch(&[("a", Some(&small)), ("b", Some(&large))], options)];
+            let epoch = headwater_types::LeaderEpoch(0);
+            match log.append_as_leader(sent, epoch, NOW, AppendOptions::default()) {
+                Err(AppendError::InvalidRecord { message, .. }) if codec != Codec::None => {
+                    assert_eq!(message, refusal);
+                }
+                outcome => assert!(outcome.is_ok() && codec == Codec::None, "{codec}: {outcome:?}"),
+            }
+        }
+    }
 }

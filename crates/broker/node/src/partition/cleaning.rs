@@ -68,6 +68,11 @@ impl CompactionState {
         };
     }
 
+    /// Allows another compaction after a failure, because a changed config may have removed its cause.
+    pub fn retry(&mut self) {
+        self.is_uncleanable = false;
+    }
+
     /// Backs off, because the disk or the memory had no room, and may stay full for long.
     fn back_off(&mut self, now: Now) {
         self.backoff_ms =

@@ -102,6 +102,9 @@ impl Partition {
         if !new_config.cleanup_policy.compact {
             state.cancel_compaction();
         }
+        if new_config.max_decompressed_message_bytes > state.config.max_decompressed_message_bytes {
+            state.compaction.retry();
+        }
         state.update_discard_reason(new_image, self.me);
         let durability = state.listing.durability(new_image, &new_config);
         if durability != state.durability() {

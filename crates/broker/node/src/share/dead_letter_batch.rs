@@ -80,9 +80,10 @@ pub(super) fn build(
             Err(_) => break,
         };
         let (at, count) = (offset.0.to_string(), run.delivery_count.to_string());
+        // These are Kafka's texts, because only they tell a reader the cause.
         let message = match run.cause {
-            Cause::Rejected => "The consumer has rejected the record.",
-            Cause::DeliveryLimit => "The record has reached the delivery count limit.",
+            Cause::Rejected => "Offset rejected by client.",
+            Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         };
         let texts: [(&str, &str); 6] = [
             ("__dlq.errors.topic", entry.log.name()),

@@ -31,6 +31,31 @@ fn only_stable_segments_are_uploaded_and_an_idle_step_calls_nothing() {
 }
 
 #[test]
+fn a_delayed_segment_stays_on_disk_until_either_lag_has_passed() {
+    let (store, mut leader) = (new_store(), Leader::first(&[10, 20, 30]));
+    // A segment's last record has arrived at the time of its end offset.
+    leader.now_ms = 109;
+    leader.log.local.local_retention.ms = Some(0);
+    leader.log.local.copy_lag = crate::CopyLag { ms: Some(100), bytes: None };
+    assert_eq!((leader.settle(&store).end(), leader.log.local.start), (EndOffset(0), Offset(0)));
+    leader.now_ms = 110;
+    assert_eq!(leader.settle(&store).end(), EndOffset(10));
+
+    let local = leader.log.state().unwrap();
+    let newer_bytes = local.active_bytes + local.segments.last().unwrap().bytes;
+    for (bytes, end) in [(newer_bytes + 1, 10), (newer_bytes, 20)] {
+        leader.log.local.copy_lag.bytes = Some(bytes);
+        assert_eq!(leader.settle(&store).end(), EndOffset(end));
+    }
+    leader.now_ms = 29;
+    assert_eq!(
+        leader.settle(&store).end(),
+        EndOffset(30),
+        "an arrival in the future delays nothing"
+    );
+}
+
+#[test]
 fn a_new_replica_starts_at_the_first_intact_snapshot() {
     let (store, mut leader) = (new_store(), Leader::first(&[10, 20, 30]));
     let manifest = leader.settle(&store);

@@ -10,10 +10,10 @@ use crate::partition::{Partition, State};
 use crate::replication::replica_session::Urgency;
 use crate::settings::{copy_lag, retentions};
 use bytes::Bytes;
-use headwater_log::{ChangeError, Log, ReadLimit, ReadSlice};
+use headwater_log::{ChangeError, ClosedSegment, Log, ReadLimit, ReadSlice};
 use headwater_metadata::config::TopicConfig;
 use headwater_tier::{
-    AbortedTxn, EpochStart, Error, ErrorKind, Events, LocalSegment, LocalState, Manifest,
+    AbortedTxn, CopyLag, EpochStart, Error, ErrorKind, Events, LocalSegment, LocalState, Manifest,
     RemoteLocation, Standing, UploadSource,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset};
@@ -42,7 +42,8 @@ pub struct TierStatus {
     /// The size of the closed segments that await upload. If no manifest is loaded, all closed segments count. It is 0
     /// while copying is disabled.
     pub pending_bytes: u64,
-    /// When the last record of the oldest segment that awaits upload arrived.
+    /// When the oldest segment that awaits upload became due: the arrival of its last record, plus the copy lag. It may
+    /// be in the future.
     pub pending_since_ms: Option<i64>,
     /// When the oldest record that is not uploaded was written, by the wall clock. It may be in the active segment.
     pub unsaved_since_ms: Option<i64>,
@@ -280,7 +281,7 @@ impl Partition {
             local_start: log.log_start(),
             local_bytes: log.size_bytes(),
             pending_bytes: pending.iter().map(|one| one.bytes).sum(),
-            pending_since_ms: pending.first().map(|one| one.modified_ms),
+            pending_since_ms: due_ms(&pending, copy_lag(&state.config)),
             unsaved_since_ms: log.first_write_ms(uploaded.next()),
         })
     }
@@ -389,6 +390,23 @@ fn is_roll_due(log: &Log, config: &TopicConfig, age_min_ms: u64, now: Now) -> bo
     let exceeds = |value: u64, limit: Option<u64>| limit.is_some_and(|limit| value > limit);
     age_ms >= age_min_ms
         && (exceeds(age_ms, local.ms) || exceeds(age_ms, total.ms) || exceeds(bytes, local.bytes))
+}
+
+/// When the copy lag of the first segment ends, if that is known. For the lag in bytes it counts only closed segments.
+fn due_ms(pending: &[ClosedSegment], lag: CopyLag) -> Option<i64> {
+    let (first, newer) = pending.split_first()?;
+    let by_time = lag.ms.map(|ms| first.modified_ms.saturating_add_unsigned(ms));
+    let by_size = lag.bytes.and_then(|mut missing| {
+        let mut last = first;
+        for one in newer {
+            if missing == 0 {
+                break;
+            }
+            (last, missing) = (one, missing.saturating_sub(one.bytes));
+        }
+        if missing == 0 { Some(last.modified_ms) } else { None }
+    });
+    by_time.into_iter().chain(by_size).min()
 }
 
 fn local_error(error: impl std::error::Error) -> Error {

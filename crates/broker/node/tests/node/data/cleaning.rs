@@ -546,6 +546,43 @@ fn a_batch_that_the_memory_limit_can_never_hold_stops_the_compaction_with_its_ca
 }
 
 #[test]
+fn a_record_above_the_decompressed_limit_is_rejected_and_stops_compaction_until_it_is_raised() {
+    let limit = "max.decompressed.message.bytes";
+    let mut broker = broker_with(vec![(limit, "1007")], EAGER);
+    let send = |broker: &mut Broker| {
+        let mut batch = BatchBuilder::new(BatchOptions {
+            compression: Codec::Lz4.into(),
+            ..BatchOptions::default()
+        });
+        let (timestamp, value) = (broker.now.wall_ms, [0; 1000]);
+        batch
+            .push(NewRecord {
+                timestamp,
+                key: Some(b"k"),
+                value: Some(&value),
+                ..NewRecord::default()
+            })
+            .unwrap();
+        let batch = Records::in_memory(batch.finish().unwrap().into_bytes());
+        outcomes(&broker.request(9, &produce_request(-1, vec![(0, batch)])))[0].1
+    };
+    assert_eq!(send(&mut broker), ErrorCode::InvalidRecord);
+    alter(&mut broker, limit, "1008");
+    assert_eq!(send(&mut broker), ErrorCode::None);
+
+    alter(&mut broker, limit, "1007");
+    fill(&mut broker, 1..60);
+    clean(&mut broker);
+    let is_named = |event: &NodeEvent| matches!(event, NodeEvent::LogUncleanable { problem, .. } if problem.contains(limit));
+    assert!(broker.node.take_events().iter().any(is_named));
+    alter(&mut broker, limit, "1008");
+    clean(&mut broker);
+    let state =
+        super::follower::partition(&broker).compaction(broker.now).expect("it is compacted");
+    assert!(!state.is_uncleanable && state.last_ms.is_some());
+}
+
+#[test]
 fn damage_that_a_cleaner_meets_is_reported_as_damage() {
     let mut broker = filled(vec![("log.scrub.bytes.per.second", "0")]);
     let partition = super::follower::partition(&broker);

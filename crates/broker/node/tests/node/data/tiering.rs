@@ -153,6 +153,23 @@ fn an_idle_segment_rolls_by_its_own_age_and_not_by_record_timestamps() {
 }
 
 #[test]
+fn a_copy_lag_stays_within_the_local_retention_and_is_no_backlog() {
+    let (mut broker, _) = start(&[]);
+    create(&mut broker, "t", 1, &TIERED);
+    produce(&mut broker, "t", 0, 1);
+    broker.advance_time(1_001);
+    // The topic keeps 1,000 ms on disk.
+    for (lag, expected_ms) in [("0", 0), ("300", 300), ("-1", 1_000), ("5000", 1_000)] {
+        set_configs(&mut broker, ConfigResource::all_brokers(), &[("log.remote.copy.lag.ms", lag)]);
+        let lead = lead(&mut broker);
+        let local = partition(&broker).tier_local_state(&lead).expect("it leads");
+        assert_eq!((local.copy_lag.ms, local.copy_lag.bytes), (Some(expected_ms), None));
+        let status = partition(&broker).tier_status().expect("tiered");
+        assert_eq!(status.pending_since_ms, Some(T0.saturating_add_unsigned(expected_ms)));
+    }
+}
+
+#[test]
 fn a_fetch_waits_for_its_download_and_delays_no_other_partition() {
     let (mut broker, fake, _) = tiered();
     fake.set(&mut broker, Mode::Pending);

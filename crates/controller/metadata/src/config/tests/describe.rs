@@ -43,7 +43,7 @@ fn a_topic_config_lists_its_broker_synonyms_by_layer() {
     assert_eq!(line(&all, "durability"), "fsync|5|5:durability=fsync");
     assert!(all.iter().all(|config| !config.read_only && !config.sensitive));
     assert!(all.iter().all(|config| config.name != "internal.segment.bytes"));
-    assert_eq!(all.len(), 33 + 14);
+    assert_eq!(all.len(), 37 + 14);
 }
 
 #[test]
@@ -155,7 +155,10 @@ fn a_group_lists_the_brokers_settings_after_its_own() {
          5:group.share.heartbeat.interval.ms=5000"
     );
     assert_eq!(line(&all, "share.auto.offset.reset"), "latest|5|5:share.auto.offset.reset=latest");
-    assert_eq!(all.len(), 17 + 2);
+    assert_eq!(line(&all, "streams.assignor.name"), "sticky|5|5:group.streams.assignors=sticky");
+    assert_eq!(all.len(), 21, "internal configs show only if they are set");
+    let warm = overrides(&[("streams.num.warmup.replicas", "3")]);
+    assert_eq!(describe_group(broker.layers(), &warm).len(), 22);
 
     let all =
         describe_group(broker.layers(), &overrides(&[("share.auto.offset.reset", "earliest")]));

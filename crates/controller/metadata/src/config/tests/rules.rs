@@ -384,6 +384,14 @@ fn group_configs_are_validated_as_in_kafka() {
          format!("share.partition.max.record.locks {at_most} group.share.max.partition.max.record.locks")),
         ("streams.num.standby.replicas", "3",
          format!("streams.num.standby.replicas {at_most} group.streams.max.standby.replicas")),
+        ("streams.num.warmup.replicas", "21",
+         format!("streams.num.warmup.replicas {at_most} group.streams.max.warmup.replicas")),
+        ("streams.task.offset.interval.ms", "1",
+         format!("streams.task.offset.interval.ms {at_least} group.streams.min.task.offset.interval.ms")),
+        ("streams.assignor.name", "mine",
+         "streams.assignor.name 'mine' is not a registered task assignor. Registered assignors are: [sticky].".into()),
+        ("streams.rack.aware.assignment.tags", "a, a",
+         "streams.rack.aware.assignment.tags must not contain duplicate tag keys.".into()),
         ("share.isolation.level", "foo",
          "Invalid value foo for configuration share.isolation.level: String must be one of: \
           read_committed, read_uncommitted".into()),
@@ -502,4 +510,29 @@ fn list_configs_are_recognised_per_resource_type() {
     assert_eq!(table.default_value(&topic, "cleanup.policy").as_deref(), Some("delete"));
     assert!(table.is_list(&resource(ConfigResourceKind::Broker, ""), "log.cleanup.policy"));
     assert!(!table.is_list(&resource(ConfigResourceKind::ClientMetrics, "c"), "metrics"));
+}
+
+#[test]
+fn a_value_that_was_stored_under_an_unknown_name_blocks_no_other_change() {
+    let (rules, all) = (TableRules::default(), resource(ConfigResourceKind::Broker, ""));
+    for stored in
+        [("max.decompressed.message.bytes", "1 MB"), ("group.streams.assignors", "sticky")]
+    {
+        let wanted = overrides(&[stored, ("log.retention.ms", "5")]);
+        assert_eq!(rules.validate(&all, &wanted, &overrides(&[stored])), Ok(()));
+        assert!(rules.validate(&all, &wanted, &Overrides::new()).is_err());
+    }
+}
+
+#[test]
+fn a_broker_does_not_start_with_java_plugins_for_groups() {
+    for name in [
+        "group.streams.assignors",
+        "group.streams.topology.description.plugin.class",
+        "group.share.dlq.manager.class.name",
+    ] {
+        let error =
+            super::ServerConfig::builder().set(name, "com.example.Mine").build().unwrap_err();
+        assert!(error.to_string().contains(name), "{error}");
+    }
 }

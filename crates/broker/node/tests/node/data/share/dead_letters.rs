@@ -61,8 +61,8 @@ fn rejected_and_exhausted_records_get_a_dead_letter() {
     let headers: Vec<_> =
         letters.iter().map(|letter| names.map(|name| header(letter, name))).collect();
     assert_eq!(headers, [["t", "0", "1", "g", "1"], ["t", "0", "2", "g", "2"]]);
-    assert!(header(&letters[0], "message").contains("rejected"));
-    assert!(header(&letters[1], "message").contains("limit"));
+    assert_eq!(header(&letters[0], "message"), "Offset rejected by client.");
+    assert_eq!(header(&letters[1], "message"), "Offset delivery count exceeded the threshold.");
     assert_eq!((letters[0].value.as_deref(), letters[1].value.as_deref()), (None, Some(&b"2"[..])));
     assert_eq!(stored_start(&mut broker), 3);
     assert_eq!(broker.node.share_metrics(broker.now).counts.dead_letters, 2);
