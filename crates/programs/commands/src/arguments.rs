@@ -188,6 +188,7 @@ const NOT_OFFERED: &[(&[&str], &[&str])] = &[
     (&["log", "adopt"], &["bootstrap_server", "command_config", "timeout"]),
     (&["log", "dump"], &["bootstrap_server", "command_config", "timeout"]),
     (&["log", "format"], &["bootstrap_server", "command_config", "timeout"]),
+    (&["log", "migrate"], &["bootstrap_server", "command_config", "timeout"]),
     (&["log", "recover"], &["bootstrap_server", "command_config", "timeout"]),
     (&["log", "repair"], &["bootstrap_server", "command_config", "timeout"]),
     (&["log", "verify"], &["bootstrap_server", "command_config", "timeout"]),

@@ -94,6 +94,24 @@ pub enum Error {
     /// The metadata log is Apache Kafka's.
     #[error("{} is Apache Kafka's own controller's", .0.display())]
     KafkaMetadata(PathBuf),
+    /// No source of a migration has Apache Kafka's metadata log.
+    #[error("no source holds Apache Kafka's __cluster_metadata-0")]
+    NoKafkaMetadata,
+    /// This log of Apache Kafka cannot be read.
+    #[error("{}: {}", .0.display(), .1)]
+    KafkaLog(PathBuf, #[source] Cause),
+    /// The sources of a migration name these cluster ids.
+    #[error("the sources belong to several clusters: {0}")]
+    SeveralClusters(String),
+    /// The target of a migration has other nodes.
+    #[error("node {0} belongs to a cluster, and a migration needs a new single node")]
+    NotAlone(BrokerId),
+    /// A file of settings is invalid.
+    #[error("{0}")]
+    NodeConfig(String),
+    /// The controller refuses this part of a migration.
+    #[error("{0}: {1}")]
+    NotInherited(String, #[source] CommandError),
     /// The metadata does not know the broker.
     #[error("broker {0} has never registered here")]
     NotRegistered(BrokerId),
@@ -165,6 +183,9 @@ impl Error {
             }
             Self::Unused(_) | Self::NoMetadata(_) => {
                 "start the broker on it once and stop it; where metadata.log.dir is another directory, give --metadata-dir"
+            }
+            Self::NoKafkaMetadata => {
+                "add Kafka's metadata.log.dir; a cluster with ZooKeeper has none, and needs a mirror or `headwater log adopt`"
             }
             Self::NotRegistered(_) => "start the broker on this directory once and stop it",
             Self::NoActiveController(_) => {

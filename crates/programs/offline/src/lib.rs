@@ -1,7 +1,7 @@
 //! Work on the folders of a stopped node, as `headwater log` and `headwater quorum recover` do it.
 //!
 //! - [`verify`] checks logs and changes nothing.
-//! - [`repair`], [`adopt`] and [`quorum`] make a plan, and change a folder only when the caller executes it.
+//! - [`repair`], [`adopt`], [`migrate`] and [`quorum`] make a plan, and change a folder only when the caller executes it.
 //! - [`recover`] and [`format`](mod@format) need no plan, because they give up no record.
 //!
 //! All calls block, and none prints. Each report serializes to the JSON of its command.
@@ -29,6 +29,7 @@ pub mod files;
 mod folder;
 pub mod format;
 mod locks;
+pub mod migrate;
 mod progress;
 pub mod quorum;
 pub mod recover;

@@ -1,6 +1,7 @@
 //! Makes adopted topics known. In a cluster the active controller decides that. For a single node a controller in this
 //! process does, because a quorum of one elects itself at once.
 
+use super::Inheritance;
 use super::place::Place;
 use super::topics::TopicPlan;
 use crate::{Error, system};
@@ -10,7 +11,6 @@ use headwater_log::check::LogDirIdentity;
 use headwater_metadata::command::{
     AdoptTopic, AdoptedPartition, Command, CommandError, CommandReply, InitializeCluster,
 };
-use headwater_metadata::config::TableRules;
 use headwater_metadata::decide::Policy;
 use headwater_metadata::version;
 use headwater_types::ErrorCode;
@@ -19,14 +19,16 @@ use std::sync::{Arc, mpsc};
 
 type Outcome = Result<(), CommandError>;
 
-/// Asks whether the controller would take the topics, and notes its refusals.
+/// Asks whether the controller would take the topics, and notes its refusals. Returns those of the inheritance.
 pub fn check(
     place: &Place,
     cluster: Option<&mut OtherControllers>,
+    inheritance: &Inheritance,
     topics: &mut [TopicPlan],
-) -> Result<(), Error> {
+) -> Result<Vec<String>, Error> {
     let asked: Vec<_> = topics.iter_mut().filter(|topic| topic.refused.is_empty()).collect();
     let commands = asked.iter().map(|topic| command(topic, &place.identity));
+    let mut refusals = Vec::new();
     let outcomes = match cluster {
         Some(cluster) => decide_in(
             cluster,
@@ -34,24 +36,42 @@ pub fn check(
             commands.map(|one| AdoptTopic { validate_only: true, ..one }),
         )?,
         // A copy takes them one after the other, because two of them may collide.
-        None => decide_alone(
-            system::copy_metadata(&*place.disk, &place.metadata)?.path(),
-            place,
-            commands,
-        )?,
+        None => {
+            let copy = system::copy_metadata(&*place.disk, &place.metadata)?;
+            refusals = inherit(copy.path(), place, inheritance)?;
+            decide_alone(copy.path(), place, inheritance, commands.map(Command::AdoptTopic))?
+        }
     };
     for (topic, outcome) in asked.into_iter().zip(outcomes) {
         topic.refused.extend(outcome.err().map(|error| error.to_string()));
     }
-    Ok(())
+    Ok(refusals.iter().map(ToString::to_string).collect())
+}
+
+/// Carries out the commands of the inheritance, and returns the errors of the refused ones.
+fn inherit(folder: &Path, place: &Place, inheritance: &Inheritance) -> Result<Vec<Error>, Error> {
+    let mut refusals = Vec::new();
+    if !inheritance.commands.is_empty() {
+        let commands = inheritance.commands.iter().map(|(_, command)| command.clone());
+        let outcomes = decide_alone(folder, place, inheritance, commands)?;
+        for ((subject, _), outcome) in inheritance.commands.iter().zip(outcomes) {
+            refusals.extend(outcome.err().map(|error| Error::NotInherited(subject.clone(), error)));
+        }
+    }
+    Ok(refusals)
 }
 
 /// Makes the topics known, and returns when that is durable.
 pub fn record(
     place: &Place,
     mut cluster: Option<&mut OtherControllers>,
+    inheritance: &Inheritance,
     topics: &mut [TopicPlan],
 ) -> Result<(), Error> {
+    // The ACLs come first, so that a crash leaves no topic without them.
+    if let Some(error) = inherit(&place.metadata, place, inheritance)?.pop() {
+        return Err(error);
+    }
     // A cluster may lose its controller between two topics, and the report must name the adopted ones.
     let at_once = if cluster.is_some() { 1 } else { usize::MAX };
     let mut first_error = Ok(());
@@ -59,7 +79,12 @@ pub fn record(
         let commands = topics.iter().map(|topic| command(topic, &place.identity));
         let outcomes = match &mut cluster {
             Some(cluster) => decide_in(cluster, place, commands)?,
-            None => decide_alone(&place.metadata, place, commands)?,
+            None => decide_alone(
+                &place.metadata,
+                place,
+                inheritance,
+                commands.map(Command::AdoptTopic),
+            )?,
         };
         for (topic, outcome) in topics.iter_mut().zip(outcomes) {
             topic.adopted = outcome.is_ok();
@@ -121,7 +146,8 @@ fn decide_in(
 fn decide_alone(
     log_folder: &Path,
     place: &Place,
-    commands: impl Iterator<Item = AdoptTopic>,
+    inheritance: &Inheritance,
+    commands: impl Iterator<Item = Command>,
 ) -> Result<Vec<Outcome>, Error> {
     let Place { disk, identity, .. } = place;
     let options = ControllerOptions {
@@ -136,7 +162,7 @@ fn decide_alone(
             num_partitions: 1,
             default_replication_factor: None,
             delete_topic_enable: true,
-            configs: Arc::new(TableRules::default()),
+            configs: Arc::new(inheritance.rules.clone()),
             features: vec![(VERSION_FEATURE.into(), version::SUPPORTED)],
             raises_version: false,
         },
@@ -150,7 +176,7 @@ fn decide_alone(
             // Nobody has gone: this thread waits.
             let _ = answer.send(outcome);
         });
-        handle.submit(Command::AdoptTopic(command), answer);
+        handle.submit(command, answer);
         let stopped = || Err(CommandError::bare(ErrorCode::NotController));
         answered.recv().unwrap_or_else(|_| stopped()).and_then(outcome_of)
     };
@@ -167,6 +193,8 @@ fn outcome_of(reply: CommandReply) -> Outcome {
         CommandReply::TopicsCreated(outcomes) => {
             outcomes.into_iter().try_for_each(|outcome| outcome.map(|_| ()))
         }
+        CommandReply::ConfigsAltered(outcomes) => outcomes.into_iter().try_for_each(|one| one.1),
+        CommandReply::Items(outcomes) => outcomes.into_iter().collect(),
         _ => Ok(()),
     }
 }

@@ -21,7 +21,11 @@ use crate::{Error, Progress, system};
 use headwater_client::Security;
 use headwater_controller::shell::OtherControllers;
 use headwater_log::LockGuard;
-use headwater_log::check::{check_journal, find_damaged_files, log_dir_identity};
+use headwater_log::check::{SourcePartition, check_journal, find_damaged_files, log_dir_identity};
+use headwater_metadata::command::Command;
+use headwater_metadata::config::TableRules;
+use headwater_metadata::image::Configs;
+use headwater_types::{BrokerId, LeaderEpoch, ProducerId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -57,11 +61,28 @@ impl Options {
     }
 }
 
+/// What a migration adds to the partitions, from the metadata of their cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Inheritance {
+    /// The rules and the id in the node's file.
+    pub rules: TableRules,
+    pub node: Option<BrokerId>,
+    pub topic_configs: BTreeMap<String, Configs>,
+    /// The partitions' leader epochs. Groups may have stored one that the chosen replica has not seen.
+    pub epochs: BTreeMap<(String, i32), LeaderEpoch>,
+    pub last_producer: Option<ProducerId>,
+    /// The commands for all else, each with a description of its subject. They can be repeated.
+    pub commands: Vec<(String, Command)>,
+}
+
 /// An adoption that has changed nothing yet. No broker can start on its folders while the plan exists.
 #[derive(Debug)]
 pub struct Plan {
     place: Place,
     topics: Vec<TopicPlan>,
+    inheritance: Inheritance,
+    /// The reasons against the inheritance.
+    refusals: Vec<String>,
     groups_left: bool,
     has_other_brokers: bool,
     cluster: Option<OtherControllers>,
@@ -75,9 +96,30 @@ pub struct Plan {
 /// A folder is in use or unfit, or the broker's cluster has no active controller. Refusals of single topics are in the report.
 pub fn plan(options: &Options) -> Result<Plan, Error> {
     let place = Place::find(options.data.clone(), options.metadata_dir.clone())?;
-    let &Options { groups, transactions, fill_missing, abort_transactions, .. } = options;
+    let &Options { groups, transactions, .. } = options;
     let wanted = Wanted { topics: &options.topics, groups, transactions };
-    let Found { mut topics, groups_left } = topics::find(&*place.disk, &options.sources, &wanted)?;
+    let found = topics::find(&*place.disk, &options.sources, &wanted)?;
+    plan_topics(options, place, found, Inheritance::default())
+}
+
+/// Plans the adoption of exactly these partitions into a single node.
+pub(crate) fn plan_inheritance(
+    options: &Options,
+    partitions: Vec<SourcePartition>,
+    inheritance: Inheritance,
+) -> Result<Plan, Error> {
+    let place = Place::find(options.data.clone(), options.metadata_dir.clone())?;
+    let found = Found { topics: topics::by_topic(partitions)?, groups_left: false };
+    plan_topics(options, place, found, inheritance)
+}
+
+fn plan_topics(
+    options: &Options,
+    place: Place,
+    Found { mut topics, groups_left }: Found,
+    inheritance: Inheritance,
+) -> Result<Plan, Error> {
+    let &Options { fill_missing, abort_transactions, .. } = options;
     if topics.is_empty() {
         return Err(Error::NothingToAdopt);
     }
@@ -92,12 +134,29 @@ pub fn plan(options: &Options) -> Result<Plan, Error> {
     let mut cluster = others.map(|others| others.with_security(options.security.clone()));
     image.broker(node).ok_or(Error::NotRegistered(node))?;
     let has_other_brokers = image.brokers().any(|broker| broker.id != node);
+    if let Some(wanted) = inheritance.node {
+        if has_other_brokers || cluster.is_some() {
+            return Err(Error::NotAlone(node));
+        } else if wanted != node {
+            let text = format!(
+                "the node's file has node.id={wanted}, but its directory belongs to node {node}"
+            );
+            return Err(Error::NodeConfig(text));
+        }
+    }
     let has_coordinator = topics.iter().any(|topic| topic.name == TRANSACTIONS_TOPIC);
     for topic in &mut topics {
         let mut configs: BTreeMap<_, _> = topics::configs_of(&topic.name).into_iter().collect();
         configs.extend(options.configs.iter().cloned());
+        let inherited = inheritance.topic_configs.get(&topic.name).into_iter().flatten();
+        configs.extend(inherited.map(|(name, value)| (name.to_string(), value.to_string())));
         topic.config = configs.into_iter().collect();
         topic.look(&place, Allowed { fill_missing, abort_transactions, has_coordinator })?;
+        for (&index, partition) in &mut topic.partitions {
+            let epoch = inheritance.epochs.get(&(topic.name.clone(), index)).copied();
+            partition.epoch = partition.epoch.max(epoch);
+            partition.last_producer = partition.last_producer.max(inheritance.last_producer);
+        }
         // Other brokers may keep copies with more records. Under the old id they would discard them as replicas that have moved.
         if has_other_brokers || image.was_deleted(topic.id) {
             (topic.id, topic.new_id, topic.drops_id) = (system::random_id()?, true, true);
@@ -107,8 +166,18 @@ pub fn plan(options: &Options) -> Result<Plan, Error> {
         }
     }
     topics::reserve_producer_ids(&mut topics);
-    metadata::check(&place, cluster.as_mut(), &mut topics)?;
-    Ok(Plan { place, topics, groups_left, has_other_brokers, cluster, own_locks, _source_locks })
+    let refusals = metadata::check(&place, cluster.as_mut(), &inheritance, &mut topics)?;
+    Ok(Plan {
+        place,
+        topics,
+        inheritance,
+        refusals,
+        groups_left,
+        has_other_brokers,
+        cluster,
+        own_locks,
+        _source_locks,
+    })
 }
 
 impl Plan {
@@ -123,6 +192,10 @@ impl Plan {
         }
     }
 
+    pub(crate) fn refusals(&self) -> &[String] {
+        &self.refusals
+    }
+
     /// Adopts the topics, unless one is refused. [`Report::executed`] tells whether all were adopted.
     ///
     /// # Errors
@@ -131,14 +204,14 @@ impl Plan {
         if self.report().is_refused() {
             return Ok(self.report());
         }
-        let Self { place, topics, cluster, own_locks, .. } = &mut self;
+        let Self { place, topics, inheritance, cluster, own_locks, .. } = &mut self;
         // The opening takes the lock for writing.
         own_locks.clear();
         let _lock = place.metadata_apart().map(|folder| lock(&*place.disk, folder)).transpose()?;
         let mut offline = Offline::open(&place.disk, &place.data, progress)?;
         place.identity.directory_id = Some(offline.folder().directory_id());
         let outcome = execute::place_all(place, &mut offline, topics, progress)
-            .and_then(|()| metadata::record(place, cluster.as_mut(), topics));
+            .and_then(|()| metadata::record(place, cluster.as_mut(), inheritance, topics));
         // Also after an error, the folder is left as it was found.
         offline.close()?;
         Ok(Report { error: outcome.err(), ..self.report() })

@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-pub use headwater_types::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use headwater_types::topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 /// How far producer ids jump ahead for that topic. It names producers that have written to no log.
 const PRODUCER_ID_JUMP: i64 = 1 << 32;
@@ -118,7 +118,7 @@ pub enum How {
 /// Finds the topics that paths hold.
 pub fn find(disk: &dyn Disk, sources: &[PathBuf], wanted: &Wanted<'_>) -> Result<Found, Error> {
     let mut groups_left = false;
-    let mut topics: BTreeMap<String, Vec<SourcePartition>> = BTreeMap::new();
+    let mut partitions = Vec::new();
     for path in sources {
         let found = find_sources(disk, path)?;
         if found.partitions.is_empty() {
@@ -126,14 +126,22 @@ pub fn find(disk: &dyn Disk, sources: &[PathBuf], wanted: &Wanted<'_>) -> Result
         }
         for partition in found.partitions {
             if wanted.includes(&partition.topic) {
-                topics.entry(partition.topic.clone()).or_default().push(partition);
+                partitions.push(partition);
             } else {
                 groups_left |= partition.topic == OFFSETS_TOPIC;
             }
         }
     }
-    let topics = topics.into_iter().map(|(name, found)| TopicPlan::new(name, found));
-    Ok(Found { topics: topics.collect::<Result<_, _>>()?, groups_left })
+    Ok(Found { topics: by_topic(partitions)?, groups_left })
+}
+
+/// Groups partitions by their topics.
+pub fn by_topic(partitions: Vec<SourcePartition>) -> Result<Vec<TopicPlan>, Error> {
+    let mut topics: BTreeMap<String, Vec<SourcePartition>> = BTreeMap::new();
+    for partition in partitions {
+        topics.entry(partition.topic.clone()).or_default().push(partition);
+    }
+    topics.into_iter().map(|(name, found)| TopicPlan::new(name, found)).collect()
 }
 
 /// The configs that a broker gives to its own topics, which their folders do not hold. Without them
@@ -143,15 +151,22 @@ pub fn configs_of(topic: &str) -> Vec<(String, String)> {
     let segment_bytes = match topic {
         OFFSETS_TOPIC => "offsets.topic.segment.bytes",
         TRANSACTIONS_TOPIC => "transaction.state.log.segment.bytes",
-        "__share_group_state" => "share.coordinator.state.topic.segment.bytes",
+        SHARE_STATE_TOPIC => "share.coordinator.state.topic.segment.bytes",
         _ => return Vec::new(),
     };
     let default = table.broker(segment_bytes).and_then(|config| config.default_text());
+    // The updates of a share partition have the same key, so compaction would lose them.
+    let policy = if topic == SHARE_STATE_TOPIC { "delete" } else { "compact" };
     let mut configs = vec![
-        ("cleanup.policy".to_owned(), "compact".to_owned()),
+        ("cleanup.policy".to_owned(), policy.to_owned()),
         ("compression.type".to_owned(), "producer".to_owned()),
     ];
     configs.extend(default.map(|bytes| ("segment.bytes".to_owned(), bytes.to_owned())));
+    if topic == SHARE_STATE_TOPIC {
+        configs.extend(
+            ["retention.bytes", "retention.ms"].map(|name| (name.to_owned(), "-1".to_owned())),
+        );
+    }
     if topic == TRANSACTIONS_TOPIC {
         let min_isr =
             table.broker("transaction.state.log.min.isr").and_then(|config| config.default_text());

@@ -12,6 +12,7 @@ mod entry;
 mod files;
 mod format;
 mod indexes;
+mod migrate;
 mod paths;
 mod recover;
 mod repair;
@@ -42,6 +43,8 @@ pub enum Command {
     Compact(compact::Compact),
     /// Import partitions that Apache Kafka wrote, or that were moved aside, into a broker's log directory
     Adopt(adopt::Adopt),
+    /// Take a stopped Apache Kafka cluster, with its configs, ACLs and users, into one node
+    Migrate(migrate::Migrate),
     /// Copy a stopped broker's log directory or a part of it, like `cp -a`
     Copy(paths::Transfer),
     /// Move a stopped broker's log directory or a part of it, like `mv`
@@ -63,6 +66,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         Command::Format(command) => command.run(global.output),
         Command::Compact(command) => command.run(global),
         Command::Adopt(command) => command.run(global),
+        Command::Migrate(command) => command.run(global.output),
         Command::Copy(command) => command.copy(global.output),
         Command::Move(command) => command.rename(global.output),
         Command::Delete(command) => command.run(global.output),
