@@ -4,7 +4,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
-from harness import equal, run
+from harness import LONG_PATIENCE_S, equal, run
 from processes.ports import port_of
 
 SERVERS, KAFKA = (Path(__file__).parents[2] / "tools" / name for name in ("servers", "apache-kafka"))
@@ -50,7 +50,7 @@ class Kafka:
         # A broker would inherit a pipe, and the read would not end.
         with self.folder.with_suffix(".txt").open("w+", encoding="utf-8") as said:
             done = subprocess.run([KAFKA, "start", "--dir", self.folder, "--port", str(self.port), *self.words], stdin=subprocess.DEVNULL,
-                                  stdout=said, stderr=said, timeout=120, check=False)
+                                  stdout=said, stderr=said, timeout=LONG_PATIENCE_S, check=False)
             said.seek(0)
             equal(done.returncode, 0, said.read())
 

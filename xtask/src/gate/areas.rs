@@ -46,6 +46,7 @@ const ROUNDS: [(Area, &[&str]); 4] = [
             "acls",
             "cluster-tools",
             "mirror",
+            "migration",
             "tier",
         ],
     ),

@@ -334,6 +334,7 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 900,
         ..BASE
     },
+    Round { bounded: true, ..system("migration", "round_migration.py") },
     Round { limit_s: 2_400, ..system("mirror-costs", "round_mirror_costs.py") },
     Round { bounded: true, ..system("tier", "round_tier.py") },
     system("tier-costs", "round_tier_costs.py"),
