@@ -1,6 +1,6 @@
 //! The topic settings that a log needs, as plain values.
 
-use crate::batch::{Codec, DECOMPRESSED_BYTES_MAX, ValidBatch};
+use crate::batch::{Codec, DECOMPRESSED_BYTES_MAX};
 use crate::batch_memory::BatchMemory;
 
 /// Which timestamp the records of a topic carry.
@@ -103,15 +103,11 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
-    /// The limit of each record in `batch`, or `None` if no record can exceed it.
+    /// The limit of each record in a batch of this codec, or `None` if no record can exceed it.
     #[inline]
-    pub(crate) fn record_bytes_max(&self, batch: &ValidBatch) -> Option<usize> {
+    pub(crate) fn record_bytes_max(&self, codec: Codec) -> Option<usize> {
         let bytes = self.max_decompressed_message_bytes as usize;
-        if bytes < DECOMPRESSED_BYTES_MAX && batch.codec() != Codec::None {
-            Some(bytes)
-        } else {
-            None
-        }
+        if bytes < DECOMPRESSED_BYTES_MAX && codec != Codec::None { Some(bytes) } else { None }
     }
 
     /// The longest time that a segment stays active. The maximum compaction lag caps it, because only closed segments

@@ -122,7 +122,7 @@ impl LogValidator<'_> {
             let problem = String::from("the blocks of its LZ4 frame depend on each other");
             return Err(AppendError::Corrupt { problem });
         }
-        if let Some(bytes_max) = self.config.record_bytes_max(&batch) {
+        if let Some(bytes_max) = self.config.record_bytes_max(batch.codec()) {
             self.check_record_sizes(&batch, bytes_max)?;
         }
         let timestamp_type = self.config.timestamp_type;
@@ -182,6 +182,12 @@ impl LogValidator<'_> {
         head: &ParsedHeader,
         compression: Compression,
     ) -> Result<(ValidBatch, i64), AppendError> {
+        // Kafka accepts a large record in an uncompressed batch here. Once compressed, it would stop compaction.
+        if batch.codec() == Codec::None
+            && let Some(bytes_max) = self.config.record_bytes_max(compression.codec)
+        {
+            self.check_record_sizes(batch, bytes_max)?;
+        }
         let memory = &self.config.batch_memory;
         let allowed_bytes = memory.admit(batch, BatchUse::Held)?.limit_bytes();
         // An uncompressed result is as large as its records, so `max.message.bytes` applies.

@@ -80,11 +80,13 @@ fn only_compressed_records_are_held_to_the_decompressed_limit() {
             put(&mut log, &[("a", Some(small.as_str())); 50], options);
             let sent = vec![batch(&[("a", Some(&small)), ("b", Some(&large))], options)];
             let epoch = headwater_types::LeaderEpoch(0);
+            let is_compressed =
+                codec != Codec::None || config.compression == CompressionChoice::Snappy;
             match log.append_as_leader(sent, epoch, NOW, AppendOptions::default()) {
-                Err(AppendError::InvalidRecord { message, .. }) if codec != Codec::None => {
+                Err(AppendError::InvalidRecord { message, .. }) if is_compressed => {
                     assert_eq!(message, refusal);
                 }
-                outcome => assert!(outcome.is_ok() && codec == Codec::None, "{codec}: {outcome:?}"),
+                outcome => assert!(outcome.is_ok() && !is_compressed, "{codec}: {outcome:?}"),
             }
         }
     }

@@ -235,5 +235,5 @@ impl RecordFilter<'_> {
 
 /// Decompresses a batch within the topic's limits.
 pub(super) fn hold(config: &LogConfig, batch: &ValidBatch) -> Result<HeldRecords, DecompressError> {
-    config.batch_memory.hold_for_cleaner(batch, config.record_bytes_max(batch))
+    config.batch_memory.hold_for_cleaner(batch, config.record_bytes_max(batch.codec()))
 }
