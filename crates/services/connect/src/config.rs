@@ -60,6 +60,12 @@ const STATUS_PARTITIONS: Setting =
 const CONFIG_OTHERS: Setting = Setting::text("config.storage.*", "A config of a new config topic.");
 const OFFSET_OTHERS: Setting = Setting::text("offset.storage.*", "A config of a new offset topic.");
 const STATUS_OTHERS: Setting = Setting::text("status.storage.*", "A config of a new status topic.");
+const CREATES_TOPICS: Setting = Setting::new(
+    "internal.topics.automatic.creation.enable",
+    Kind::Boolean,
+    "Whether the worker creates its config, offset and status topics. With false, a missing one stops the start.",
+)
+.or("true");
 const OFFSET_FILE: Setting = Setting::text(
     "offset.storage.file.filename",
     "The file of the sources' offsets. With it, and without config.storage.topic, the worker is standalone.",
@@ -136,6 +142,7 @@ const TABLE: &[Setting] = &[
     CONFIG_OTHERS,
     OFFSET_OTHERS,
     STATUS_OTHERS,
+    CREATES_TOPICS,
     OFFSET_FILE,
     SESSION,
     HEARTBEAT,
@@ -151,6 +158,7 @@ const TABLE: &[Setting] = &[
     TRACKS_TOPICS,
     RESETS_TOPICS,
     Setting::refused("admin.listeners", "all paths are served on the same listeners"),
+    Setting::ignored("bootstrap.resolve.timeout.ms"),
     Setting::ignored("config.providers*"),
     Setting::ignored("connect.protocol"),
     Setting::ignored("inter.worker.*"),
@@ -448,6 +456,7 @@ fn mode(settings: &Settings) -> Result<Mode, ConfigError> {
         const OWN: [&str; 5] =
             ["topic", "partitions", "replication.factor", "file.filename", "cleanup.policy"];
         let spec = TopicSpec::new(name).replication_factor(positive(replicas).unwrap_or(3));
+        let spec = spec.create(settings.flag(CREATES_TOPICS));
         let configs = settings.each(others).filter(|(name, _)| !OWN.contains(name));
         configs.fold(spec.timeout(timeout), |spec, (name, value)| spec.config(name, value))
     };

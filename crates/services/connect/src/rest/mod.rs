@@ -39,7 +39,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The version of Kafka Connect whose API this is. Tools choose their requests by it.
-const API_VERSION: &str = "4.3.0";
+const API_VERSION: &str = "4.4.0";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// A change is tried again for so long while the leader cannot be reached.

@@ -38,6 +38,27 @@ async fn restore(bootstrap: &str, spec: TopicSpec, lines: &str) -> StateTopic<Ta
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_automatic_creation_a_worker_starts_only_on_its_three_topics() {
+    const NAMES: [&str; 3] = ["configs", "offsets", "status"];
+    let broker = broker();
+    for missing in NAMES {
+        let topic = |name: &str| TopicSpec::new(format!("no-{missing}-{name}"));
+        for name in NAMES.into_iter().filter(|name| *name != missing) {
+            restore(broker.bootstrap(), topic(name), "").await;
+        }
+        let settings =
+            format!("internal.topics.automatic.creation.enable=false group.id=no-{missing}");
+        let error = worker(&broker, &settings).start().await.err().unwrap().to_string();
+        assert!(
+            error.contains(&format!("headwater topic create no-{missing}-{missing}")),
+            "{error}"
+        );
+        restore(broker.bootstrap(), topic(missing), "").await;
+        worker(&broker, &settings).start().await.unwrap().shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn connectors_go_on_at_their_offsets_and_in_their_states() {
     let (broker, folder) = (broker(), tempfile::tempdir().unwrap());
     let path = folder.path().to_str().unwrap();
