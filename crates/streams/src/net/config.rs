@@ -23,16 +23,19 @@ const RESERVED: [&str; 4] =
     ["group.id", "enable.auto.commit", "transactional.id", "group.instance.id"];
 
 /// Java's settings that mean nothing here. Types take the place of serdes.
-const WITHOUT_EFFECT: [&str; 10] = [
+const WITHOUT_EFFECT: [&str; 13] = [
     "acceptable.recovery.lag",
     "default.key.serde",
     "default.value.serde",
+    "enable.transactional.statestores",
     "log.summary.interval.ms",
     "max.warmup.replicas",
     "poll.ms",
     "probing.rebalance.interval.ms",
     "rocksdb.config.setter",
+    "statestore.uncommitted.max.bytes",
     "task.timeout.ms",
+    "topology.description.push.enabled",
     "upgrade.from",
 ];
 
@@ -223,6 +226,11 @@ impl StreamsConfig {
         values.rest.retain(|name, _| !Security::reads(name));
         values.text("application.id");
         values.choice("topology.optimization", &["none"], "none")?;
+        values.choice(
+            "default.interactive.query.isolation.level",
+            &["read_committed"],
+            "READ_COMMITTED, because queries see only committed data,",
+        )?;
         let exactly_once = values.choice(
             "processing.guarantee",
             &["exactly_once_v2", "at_least_once"],
@@ -520,6 +528,13 @@ mod tests {
     }
 
     #[test]
+    fn the_settings_of_kafka_streams_4_4_are_known() {
+        let text = "default.interactive.query.isolation.level=READ_COMMITTED\nenable.transactional.statestores=true\n\
+            statestore.uncommitted.max.bytes=5\ntopology.description.push.enabled=false\nbootstrap.resolve.timeout.ms=0";
+        assert_eq!(parse(text).err().map(|error| error.to_string()), None);
+    }
+
+    #[test]
     fn wrong_settings_are_named() {
         for (text, named) in [
             ("num.stream.thread=2", "did you mean num.stream.threads"),
@@ -528,6 +543,7 @@ mod tests {
             ("processing.guarantee=never", "at_least_once"),
             ("commit.interval.ms=10000", "transaction.timeout.ms"),
             ("consumer.group.id=x", "group.id"),
+            ("default.interactive.query.isolation.level=READ_UNCOMMITTED", "READ_COMMITTED"),
             ("acks=1", "acks=all"),
         ] {
             let error = parse(text).err().unwrap().to_string();
