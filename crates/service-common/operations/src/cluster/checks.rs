@@ -114,7 +114,8 @@ checks! {
             kind: "clock_skew",
             message: "brokers whose system clock is wrong",
             details: "The difference does not count as age, so nothing expires early. If two brokers name each \
-                other, either clock may be wrong. A single broker reports a jump of its clock for an hour.",
+                other, either clock may be wrong. A single broker reports a jump of its clock for an hour. \
+                With `--brokers-only` it is advice, and `--before-stop` ignores it.",
             remedy: "check the machine's time, for example with `timedatectl`, and turn on NTP. The broker needs no \
                 restart. See \"Clocks\" in docs/operating/cluster.md",
         }

@@ -28,7 +28,8 @@ pub struct Options {
     pub before_stop: Option<BrokerId>,
     /// Look again for so long, until the answer is good.
     pub wait: Duration,
-    /// Leave out the mirrors, the registry, Connect, SQL and share groups. A shortage of memory is then only advice.
+    /// Leave out the mirrors, the registry, Connect, SQL and share groups. A shortage of memory and a wrong clock are then
+    /// only advice.
     pub brokers_only: bool,
     /// Also ask `/readyz` at these addresses, such as `https://HOST:8081`.
     pub service_urls: Vec<String>,
@@ -68,6 +69,16 @@ pub async fn check(admin: &AdminClient, options: &Options) -> Result<Report, Err
     }
 }
 
+/// A rolling restart must not wait for findings that waiting does not end, and that make no stop unsafe. For memory, a
+/// restart with a higher limit is often the fix.
+pub(super) fn spare_restarts(findings: &mut [Finding]) {
+    let kinds = [checks::MEMORY_REFUSED.kind, checks::MEMORY_LOW.kind, checks::CLOCK_SKEW.kind];
+    for finding in findings.iter_mut().filter(|finding| kinds.contains(&finding.kind)) {
+        finding.severity = Severity::Advice;
+    }
+    findings.sort_by_key(|finding| finding.severity as u8);
+}
+
 async fn judge(
     admin: &AdminClient,
     options: &Options,
@@ -84,7 +95,7 @@ async fn judge(
         Some(node) => survey.before_stop(node),
         None if options.brokers_only => {
             let mut findings = survey.findings_with(always.into_iter().chain(of_memory));
-            memory::findings::make_advice(&mut findings);
+            spare_restarts(&mut findings);
             findings
         }
         None => {

@@ -1,7 +1,7 @@
 //! The rules for memory: a warning at 80 % of a budget or of the pool, and a critical finding after a refusal.
 
 use crate::cluster::checks::{self, Check};
-use crate::cluster::findings::{Finding, Severity};
+use crate::cluster::findings::Finding;
 use crate::cluster::reports::Reports;
 use crate::report::shown_bytes;
 use headwater_protocol::extension::memory::{BudgetMemory, NodeMemory};
@@ -33,16 +33,6 @@ pub fn findings(reports: &Reports) -> [Finding; 2] {
         }
     }
     [refused.finding(&checks::MEMORY_REFUSED), low.finding(&checks::MEMORY_LOW)]
-}
-
-/// A rolling restart must not wait for memory, because a restart with a higher limit is often the fix.
-pub fn make_advice(findings: &mut [Finding]) {
-    for finding in findings.iter_mut() {
-        if [checks::MEMORY_REFUSED.kind, checks::MEMORY_LOW.kind].contains(&finding.kind) {
-            finding.severity = Severity::Advice;
-        }
-    }
-    findings.sort_by_key(|finding| finding.severity as u8);
 }
 
 impl Shortages {
@@ -117,6 +107,7 @@ fn largest_holder(budget: &BudgetMemory) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::findings::Severity;
     use headwater_protocol::extension::memory::RECENT_REFUSAL_S;
 
     const MIB: u64 = 1 << 20;
@@ -167,7 +158,7 @@ mod tests {
                        User:a with 1.0 MiB)";
         assert_eq!(found[0].subjects, [subject]);
         assert!(found[0].remedy.contains("`headwater group delete`, or raise a.b"), "{found:?}");
-        make_advice(&mut found);
+        crate::cluster::health::spare_restarts(&mut found);
         assert_eq!(found[0].severity, Severity::Advice);
     }
 }
