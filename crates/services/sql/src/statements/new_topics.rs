@@ -8,6 +8,7 @@ use headwater_client::admin::{CreateTopics, CreatedTopic, NewTopic};
 use headwater_client::{AdminClient, AdminError, ErrorCode};
 use headwater_sql_plan::Query;
 use headwater_streams::internal::{Plan, TopicKind, planned_topics};
+use headwater_types::topics::RETENTION_FROM_ARRIVAL;
 use std::collections::BTreeMap;
 
 pub(super) type NewTopics = BTreeMap<String, NewTopic>;
@@ -25,6 +26,22 @@ pub(super) async fn of_statement(
             configs: topic.configs.iter().cloned().collect(),
             ..Default::default()
         };
+        if new.configs.contains_key(RETENTION_FROM_ARRIVAL) {
+            // Other brokers do not know this config, and ours refuse it during an upgrade from 0.1.4.
+            let mut tried = validate(admin, [(topic.name.clone(), new.clone())].into()).await;
+            if let Some(Err(error)) = tried.remove(&topic.name)
+                && matches!(
+                    error.error_code(),
+                    Some(
+                        ErrorCode::InvalidConfig
+                            | ErrorCode::PolicyViolation
+                            | ErrorCode::UnsupportedVersion
+                    )
+                )
+            {
+                new.configs.remove(RETENTION_FROM_ARRIVAL);
+            }
+        }
         if topic.inherits_replicas {
             // Only a topic with the default number of replicas grows with the cluster.
             let usual = NewTopic { replication_factor: None, ..new.clone() };

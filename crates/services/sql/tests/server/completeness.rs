@@ -5,7 +5,7 @@ use axum::Router;
 use axum::routing::get;
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, CreateTopics, DeleteRecords,
-    NewTopic, PartitionKey,
+    DescribeConfigs, NewTopic, PartitionKey,
 };
 use headwater_harness::wait::until_equal;
 use headwater_http::{HttpSettings, Server, Service};
@@ -142,4 +142,30 @@ async fn a_delete_without_a_tombstone_gives_a_warning_and_infinity_does_not() {
     write(&cluster, "y", deleted).await;
     write(&cluster, "z", deleted).await;
     until_equal(true, async || status(&client, &id).await.contains("keeps deleted rows")).await;
+}
+
+#[tokio::test]
+async fn the_results_of_a_window_stay_from_their_arrival_unless_the_user_sets_their_retention() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(ORDERS).await;
+    for (topic, more, expected) in
+        [("a", "", ["true", "172800000"]), ("b", ", retention_ms=5000", ["false", "5000"])]
+    {
+        let sql = format!(
+            "CREATE TABLE {topic} WITH (kafka_topic='{topic}'{more}) AS SELECT city, COUNT(*) AS n FROM orders \
+             WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 DAYS) GROUP BY city;"
+        );
+        client.run(&sql).await;
+        let names = ["headwater.retention.from.arrival", "retention.ms"];
+        let resources = [(ConfigResource::topic(topic), None)].into();
+        let described = cluster
+            .admin()
+            .describe_configs(DescribeConfigs { resources, ..Default::default() })
+            .await;
+        let entries = described.into_values().next().unwrap().unwrap();
+        let value =
+            |name| entries.iter().find(|it| it.name == name).unwrap().value.clone().unwrap();
+        assert_eq!(names.map(value), expected);
+    }
 }

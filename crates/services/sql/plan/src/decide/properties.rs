@@ -189,6 +189,10 @@ impl<'a> Properties<'a> {
                 .suggest(name, environment.topics.keys()));
         };
         let mut configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
+        // A result has the timestamp of its rows, so the broker would delete those of a backfill before anybody reads them.
+        if retention.is_none() && window_retention_ms.is_some() {
+            configs.push(("headwater.retention.from.arrival".to_owned(), "true".to_owned()));
+        }
         let retention = retention.or(window_retention_ms);
         configs.extend(retention.map(|ms| ("retention.ms".to_owned(), ms.to_string())));
         let inherits_replicas = replicas.is_none() && model.is_some();
