@@ -1,14 +1,9 @@
 //! The admin client's methods for ACLs.
 
 use super::admin::{AdminClient, single_result};
-use crate::core::admin::{CreateAcls, DeleteAcls, DescribeAcls};
-use crate::core::{AdminError, Destination};
-use headwater_protocol::ApiKey;
+use crate::core::AdminError;
+use crate::core::admin::{CreateAcls, DeleteAcls, DescribeAcls, DescribeHostRules};
 use headwater_security::acl::{Acl, AclFilter, HostRules};
-
-/// Kafka 4.4 and Headwater 0.1.5 added this version of ApiVersions together with ACLs for subnets. A feature level would
-/// not tell, because their brokers enforce a stored subnet at any level.
-const API_VERSIONS_WITH_SUBNETS: i16 = 5;
 
 impl AdminClient {
     /// Lists the ACLs that a filter selects, sorted by resource.
@@ -26,16 +21,9 @@ impl AdminClient {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// The broker cannot be reached.
+    /// No broker answers in time.
     pub async fn acl_host_rules(&self) -> Result<HostRules, AdminError> {
-        let connection = self.client().connection_to(&Destination::Controller).await?;
-        let versions = connection.versions();
-        let range = versions.range(ApiKey::ApiVersions);
-        let mut features = versions.supported_features().iter();
-        Ok(HostRules {
-            has_subnets: range.is_some_and(|range| range.max >= API_VERSIONS_WITH_SUBNETS),
-            has_all_spellings: features.any(|feature| feature.name == "headwater.version"),
-        })
+        single_result(self.run(DescribeHostRules).await)
     }
 
     /// Creates ACLs, and returns a result for each, in order. An ACL that already exists is not an error.

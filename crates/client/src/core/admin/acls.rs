@@ -3,7 +3,9 @@
 
 use super::text;
 use crate::core::operation::{Answers, Operation, controller_advice, key_result, single_key};
-use crate::core::{Advice, Destination, Refusal, Subject};
+use crate::core::{Advice, BrokerVersions, Destination, Refusal, Subject};
+use headwater_protocol::ApiKey;
+use headwater_protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use headwater_protocol::messages::create_acls::{
     AclCreation, CreateAclsRequest, CreateAclsResponse,
 };
@@ -11,7 +13,11 @@ use headwater_protocol::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse,
 };
 use headwater_protocol::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
-use headwater_security::acl::{Acl, AclFilter, Fields};
+use headwater_security::acl::{Acl, AclFilter, Fields, HostRules};
+
+/// Kafka 4.4 and Headwater 0.1.5 added this version of ApiVersions together with ACLs for subnets. A feature level would
+/// not tell, because their brokers enforce a stored subnet at any level.
+const API_VERSIONS_WITH_SUBNETS: i16 = 5;
 use headwater_types::ErrorCode;
 
 /// Lists the ACLs that a filter selects.
@@ -25,6 +31,11 @@ pub struct CreateAcls(Vec<Acl>);
 /// Deletes the ACLs that match any of the filters.
 #[derive(Clone, Debug)]
 pub struct DeleteAcls(Vec<AclFilter>);
+
+/// Finds out how a broker compares the hosts of ACLs.
+#[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the admin client runs it"))]
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DescribeHostRules;
 
 impl From<AclFilter> for DescribeAcls {
     fn from(filter: AclFilter) -> Self {
@@ -82,6 +93,37 @@ impl Operation for DescribeAcls {
             })
         });
         vec![acls_result(self, (), response.error_code, response.error_message.as_deref(), acls)]
+    }
+}
+
+impl Operation for DescribeHostRules {
+    type Value = HostRules;
+    type Request = ApiVersionsRequest;
+
+    single_key!(Controller, |_| Subject::Cluster);
+
+    fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
+        Ok(ApiVersionsRequest {
+            client_software_name: text("headwater"),
+            client_software_version: text(env!("CARGO_PKG_VERSION")),
+            ..Default::default()
+        })
+    }
+
+    fn answered(
+        &self,
+        _keys: &[()],
+        response: ApiVersionsResponse,
+        _version: i16,
+    ) -> Answers<Self> {
+        let versions = BrokerVersions::from_response(&response);
+        let range = versions.range(ApiKey::ApiVersions);
+        let mut features = versions.supported_features().iter();
+        let rules = HostRules {
+            has_subnets: range.is_some_and(|range| range.max >= API_VERSIONS_WITH_SUBNETS),
+            has_all_spellings: features.any(|feature| feature.name == "headwater.version"),
+        };
+        vec![key_result(self, (), response.error_code, None, rules)]
     }
 }
 

@@ -26,6 +26,8 @@ mod security;
 mod transactions;
 
 pub use super::mirror::MirrorOrigin;
+#[cfg(feature = "net")]
+pub(crate) use acls::DescribeHostRules;
 pub use acls::{CreateAcls, DeleteAcls, DescribeAcls};
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigOperation};
 pub use alter_replica_log_dirs::AlterReplicaLogDirs;
