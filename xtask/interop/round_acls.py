@@ -7,7 +7,7 @@ from brokers import kcat
 from closed import PASSWORD, SECURE, acl, closed_broker
 from harness import case, contains, equal, main, run
 from java_tools import tool
-from processes import KAFKA, command_line, temporary_folder
+from processes import KAFKA, Broker, address_of, command_line, temporary_folder
 
 
 def write_as_alice(folder: Path, fails: bool = False) -> str:
@@ -38,6 +38,30 @@ def kafka_acls_grants_and_revokes_across_a_kill() -> None:
             equal(broker.stop(), 0)
             contains(broker.said(), 'access denied principal="User:alice" address=127.0.0.1 operation=WRITE resource_type=TOPIC '
                      'name="orders" reason="an ACL says DENY User:* from 127.0.0.1 to WRITE TOPIC:LITERAL:orders"')
+
+
+@case
+def subnets_of_kafka_acls_apply_to_ipv4_and_ipv6() -> None:
+    def kafka_acls(line: str, fails: bool = False) -> str:
+        return tool("kafka-acls", "--bootstrap-server", broker.at, "--topic", "orders", "--operation", "Write", *line.split(), fails=fails)
+
+    def check_writers(*families: str) -> None:
+        for family, at in [("v4", broker.at), ("v6", six)]:
+            said = kcat(at, "-X", f"broker.address.family={family}", "-P", "-t", "orders", text_in="one\n", fails=family not in families)
+            equal("Topic authorization failed" in said, family not in families)
+
+    six = f"[::1]:{SECURE.rpartition(':')[2]}"
+    settings = [f"listeners=PLAINTEXT://{address_of('broker')},SIX://{six}", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SIX:PLAINTEXT",
+                "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]
+    with temporary_folder() as folder, Broker(folder, *settings).serving() as broker:
+        command_line("-b", broker.at, "topic", "create", "orders")
+        kafka_acls("--add --allow-principal User:* --allow-host ::/64")
+        check_writers("v6")
+        kafka_acls("--add --allow-principal User:* --allow-host 127.0.0.0/8 --deny-principal User:ANONYMOUS --deny-host ::/127")
+        check_writers("v4")
+        contains(kafka_acls("--add --deny-principal User:* --deny-host 10.0.0.0/33", fails=True), "Invalid CIDR notation '10.0.0.0/33'")
+        acl(broker, "remove User:ANONYMOUS write topic orders --deny --host ::/127")
+        check_writers("v4", "v6")
 
 
 @case

@@ -1,5 +1,6 @@
 //! Tests of the `headwater` program. They share one test program, because each further one costs build time.
 
+mod acls;
 mod addresses;
 mod admin_client;
 mod administration;

@@ -4,6 +4,7 @@ use headwater_client::acl::{Acl, Operation, PatternType, Resource, ResourceType,
 use headwater_client::admin::ScramHash;
 use headwater_client::{AdminClient, AdminError, ErrorCode};
 use std::fmt::Display;
+use std::net::IpAddr;
 
 /// The reason why an ACL would never apply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +53,43 @@ pub fn check_effect(acl: &Acl) -> Result<(), NoEffect> {
         }
         _ => Ok(()),
     }
+}
+
+/// Gives an ACL the host that a user has typed: `*`, an address or a subnet. An address gets the only spelling that
+/// Kafka matches.
+///
+/// # Errors
+/// No client would match the host.
+pub fn with_typed_host(acl: &Acl, host: &str) -> Result<Acl, NoEffect> {
+    let refusal = |message| NoEffect { message, remedy: None };
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return Ok(acl.clone().at_host(address));
+    }
+    let acl = acl.with_host(host).map_err(|error| refusal(error.to_string()))?;
+    acl.check_host().map_err(|error| refusal(error.to_string()))?;
+    if host != WILDCARD && acl.subnet().is_none() {
+        let text = "the host must be an IP address or a subnet such as 10.0.0.0/8, because brokers do not compare names";
+        return Err(refusal(text.to_owned()));
+    }
+    Ok(acl)
+}
+
+/// Finds out whether a cluster would store one of these ACLs and never apply it, because it knows no subnets.
+///
+/// # Errors
+/// The cluster does not answer.
+pub async fn unsupported_subnet(
+    admin: &AdminClient,
+    acls: &[Acl],
+) -> Result<Option<NoEffect>, AdminError> {
+    let Some(acl) = acls.iter().find(|acl| acl.has_cidr_host()) else { return Ok(None) };
+    if admin.acl_host_rules().await?.has_subnets {
+        return Ok(None);
+    }
+    Ok(Some(NoEffect {
+        message: format!("this cluster would match no client with the subnet {}", acl.host()),
+        remedy: Some("upgrade it to Kafka 4.4 or Headwater 0.1.5, or name single addresses".into()),
+    }))
 }
 
 /// Deletes a user's passwords for some mechanisms.

@@ -7,7 +7,7 @@ use crate::options::Format;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
-use headwater_operations::access;
+use headwater_operations::access::{self, NoEffect};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -56,15 +56,22 @@ struct Named {
     #[arg(long)]
     deny: bool,
 
-    /// The ACL is only for clients with this IP address; may be given several times
+    /// The ACL is only for clients with this IP address, or in a subnet such as 10.0.0.0/8; may be given several times
     #[arg(long, value_name = "ADDRESS")]
-    host: Vec<IpAddr>,
+    host: Vec<String>,
 }
 
 impl Add {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let acls = self.named.acls()?;
-        acls.iter().try_for_each(check_effect)?;
+        let typed = |acl: &Acl| {
+            access::check_effect(acl)?;
+            access::with_typed_host(acl, acl.host())
+        };
+        let acls: Result<BTreeSet<_>, _> = self.named.acls()?.iter().map(typed).collect();
+        let acls = Vec::from_iter(acls.map_err(refusal)?);
+        if let Some(idle) = access::unsupported_subnet(admin, &acls).await? {
+            return Err(refusal(idle).into());
+        }
         let (mut failures, mut added) = (Vec::new(), Vec::new());
         for (outcome, acl) in admin.create_acls(acls.clone()).await.into_iter().zip(acls) {
             match outcome {
@@ -78,35 +85,46 @@ impl Add {
 
 impl Remove {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let (filters, absences): (_, Vec<_>) = if self.all {
+        // Each item has the filters for one ACL, and the error if none of them matches.
+        let wanted: Vec<(Vec<AclFilter>, String)> = if self.all {
             let filter =
                 AclFilter { principal: Some(self.named.principal.clone()), ..Default::default() };
-            (vec![filter], vec![format!("no ACL names {}", self.named.principal)])
+            vec![(vec![filter], format!("no ACL names {}", self.named.principal))]
         } else {
-            self.named
-                .acls()?
-                .iter()
-                .map(|acl| (AclFilter::from(acl), format!("no ACL says {acl}")))
-                .unzip()
+            let acls = self.named.acls()?;
+            acls.iter().map(|acl| (spellings(acl), format!("no ACL says {acl}"))).collect()
         };
+        let filters = wanted.iter().flat_map(|(filters, _)| filters).cloned().collect();
+        let mut outcomes = admin.delete_acls(filters).await.into_iter();
         let (mut failures, mut removed) = (Vec::new(), Vec::new());
-        for (outcome, absence) in admin.delete_acls(filters).await.into_iter().zip(absences) {
-            match outcome {
-                // After a typing error the right is still there, so this must not look like success.
-                Ok(acls) if acls.is_empty() => {
-                    failures.push(
-                        Failure::failed(absence).with_remedy("`headwater acl list` shows the ACLs"),
-                    );
+        for (filters, absence) in wanted {
+            let before = (failures.len(), removed.len());
+            for outcome in outcomes.by_ref().take(filters.len()) {
+                match outcome {
+                    Ok(acls) => removed.extend(acls),
+                    Err(error) => failures.push(error.into()),
                 }
-                Ok(acls) => removed.extend(acls),
-                Err(error) => failures.push(error.into()),
+            }
+            // After a typing error the right is still there, so this must not look like success.
+            if (failures.len(), removed.len()) == before {
+                failures.push(
+                    Failure::failed(absence).with_remedy("`headwater acl list` shows the ACLs"),
+                );
             }
         }
         show(format, failures, &removed)
     }
 }
 
+/// Selects an ACL with its host as typed, and as `add` would store it.
+fn spellings(acl: &Acl) -> Vec<AclFilter> {
+    let respelled = acl.host().parse::<IpAddr>().map(|host| acl.clone().at_host(host));
+    let other = respelled.ok().filter(|other| other != acl);
+    other.iter().chain([acl]).map(AclFilter::from).collect()
+}
+
 impl Named {
+    /// The hosts stay as typed, because `remove` must also name those that `add` refuses.
     fn acls(&self) -> Result<Vec<Acl>, Failure> {
         let (Some(operations), Some(kind)) = (&self.operations, self.kind) else {
             return Err(Failure::usage("name the operations and the resource, or give --all"));
@@ -121,14 +139,15 @@ impl Named {
         let mut acls = BTreeSet::new();
         for operation in operations {
             let acl = make(&self.principal, *operation, resource).map_err(Failure::usage)?;
-            acls.extend(self.host.iter().map(|host| acl.clone().at_host(*host)));
+            for host in &self.host {
+                acls.insert(acl.with_host(host).map_err(Failure::usage)?);
+            }
             acls.extend(self.host.is_empty().then_some(acl));
         }
         Ok(acls.into_iter().collect())
     }
 }
 
-fn check_effect(acl: &Acl) -> Result<(), Failure> {
-    access::check_effect(acl)
-        .map_err(|idle| Failure::usage(idle.message).with_better_remedy(idle.remedy))
+fn refusal(idle: NoEffect) -> Failure {
+    Failure::usage(idle.message).with_better_remedy(idle.remedy)
 }

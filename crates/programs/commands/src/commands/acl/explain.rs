@@ -1,13 +1,15 @@
 //! `headwater acl explain`: runs the broker's own decision on the cluster's ACLs and settings.
 
-use super::list::Row;
+use super::list::{Row, host_rules};
 use super::words;
 use crate::exit::{FAILED, Failure, Failures};
 use crate::options::Format;
 use crate::output::print;
 use clap::Args;
 use headwater_client::acl::derived::topic_of_dead_letters;
-use headwater_client::acl::{Access, AclFilter, Acls, Decision, Operation, Policy, ResourceType};
+use headwater_client::acl::{
+    Access, Acl, AclFilter, Acls, Decision, Operation, Policy, ResourceType, Subnet,
+};
 use headwater_client::admin::{ConfigResource, DescribeConfigs};
 use headwater_client::{AdminClient, ErrorCode};
 use serde::Serialize;
@@ -65,7 +67,13 @@ impl Explain {
                 reason: "the cluster has no authorizer".to_owned(),
                 ..Report::default()
             },
-            acls => self.decide(name, &Acls::from_iter(acls?), policy_of(admin).await),
+            acls => {
+                let acls = acls?;
+                let rules = host_rules(admin, &acls).await?;
+                let as_applied = |acl: Acl| if rules.ignore(&acl) { acl.unmatched() } else { acl };
+                let acls = acls.into_iter().map(as_applied).collect();
+                self.decide(name, &acls, policy_of(admin).await)
+            }
         };
         let printed = print(format, &report, |report, out| {
             writeln!(out, "{}: {}", yes_or_no(report.allowed), report.reason)?;
@@ -76,21 +84,22 @@ impl Explain {
 
     fn decide(&self, name: &str, acls: &Acls, policy: Option<Policy>) -> Report {
         let (is_known, policy) = (policy.is_some(), policy.unwrap_or_default());
-        let from = |host| {
-            policy.decide(
-                Some(acls),
-                &Access::new(&self.principal, host, self.operation, self.kind, name),
-            )
+        let access = |host| Access::new(&self.principal, host, self.operation, self.kind, name);
+        let from = |host| policy.decide(Some(acls), &access(host));
+        // Subnets may cover all addresses, so no address can stand for one that no ACL names.
+        let unnamed =
+            |acl: &Acl| if acl.subnet().is_some() { acl.unmatched() } else { acl.clone() };
+        let general: Acls = acls.iter().map(unnamed).collect();
+        let decision = match self.host {
+            Some(host) => from(host),
+            None => policy.decide(Some(&general), &access(Ipv4Addr::UNSPECIFIED.into())),
         };
-        let decision = from(self.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
         let allowed = decision.is_allowed();
-        let hosts: BTreeSet<IpAddr> =
-            acls.iter().filter_map(|acl| acl.host().parse().ok()).collect();
-        let exceptions = hosts
-            .into_iter()
-            .filter(|host| self.host.is_none() && from(*host).is_allowed() != allowed);
-        let notes = exceptions
-            .map(|host| format!("But {} from {host}: {}", yes_or_no(!allowed), from(host)));
+        let subnets = acls.iter().filter_map(Acl::subnet).filter(|_| self.host.is_none());
+        let exceptions = exceptions(&subnets.collect(), allowed, |host| from(host).is_allowed());
+        let notes = exceptions.into_iter().map(|(subnet, host)| {
+            format!("But {} from {subnet}: {}", yes_or_no(from(host).is_allowed()), from(host))
+        });
         Report {
             allowed,
             reason: decision.to_string(),
@@ -100,6 +109,34 @@ impl Explain {
                 .collect(),
         }
     }
+}
+
+/// The subnets whose answer differs from that of the next wider one, or else from `general`. Each comes with one of its
+/// addresses that is in no narrower subnet.
+fn exceptions(
+    subnets: &BTreeSet<Subnet>,
+    general: bool,
+    allows: impl Fn(IpAddr) -> bool,
+) -> Vec<(Subnet, IpAddr)> {
+    let (mut found, mut wider) = (Vec::new(), Vec::<(Subnet, bool)>::new());
+    for &subnet in subnets {
+        let mut free = Some(subnet.first());
+        for narrower in subnets.range(subnet..).skip(1) {
+            match free {
+                Some(address) if narrower.contains(address) => free = narrower.end(),
+                Some(address) if narrower.first() < address => {}
+                _ => break,
+            }
+        }
+        let Some(address) = free.filter(|address| subnet.contains(*address)) else { continue };
+        wider.retain(|(other, _)| other.contains(address));
+        let is_allowed = allows(address);
+        if is_allowed != wider.last().map_or(general, |(_, is_allowed)| *is_allowed) {
+            found.push((subnet, address));
+        }
+        wider.push((subnet, is_allowed));
+    }
+    found
 }
 
 /// The settings of one broker, if the caller may read them. Apache Kafka hides their values.

@@ -3,10 +3,11 @@
 use super::words::{self, word};
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
+use crate::outages::tell;
 use crate::output::{Table, conclude};
 use clap::Args;
-use headwater_client::AdminClient;
-use headwater_client::acl::{Acl, AclFilter, EVERYONE, ResourceType};
+use headwater_client::acl::{Acl, AclFilter, EVERYONE, HostRules, ResourceType};
+use headwater_client::{AdminClient, AdminError};
 use serde::Serialize;
 
 /// Lists ACLs.
@@ -48,7 +49,20 @@ impl List {
         if let Some(principal) = self.principal.as_deref() {
             acls.retain(|acl| [principal, EVERYONE].contains(&acl.principal()));
         }
+        let rules = host_rules(admin, &acls).await?;
+        for acl in acls.iter().filter(|acl| rules.ignore(acl) || acl.check_host().is_err()) {
+            tell(&format!("warning: this cluster matches no client with the host of {acl}"));
+        }
         show(format, Vec::new(), &acls)
+    }
+}
+
+/// Asks the cluster only if its rules matter for these ACLs.
+pub async fn host_rules(admin: &AdminClient, acls: &[Acl]) -> Result<HostRules, AdminError> {
+    let strictest = HostRules { has_subnets: false, has_all_spellings: false };
+    match acls.iter().any(|acl| strictest.ignore(acl)) {
+        true => admin.acl_host_rules().await,
+        false => Ok(HostRules::OWN),
     }
 }
 

@@ -6,12 +6,11 @@ use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::ErrorCode;
 use headwater_client::acl::{
-    Acl, AclFilter, Fields, Operation, PatternType, Permission, ResourceType, WILDCARD,
+    Acl, AclFilter, Fields, Operation, PatternType, Permission, ResourceType,
 };
-use headwater_operations::access::{self, word};
+use headwater_operations::access::{self, NoEffect, word};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use ts_rs::TS;
 
@@ -77,16 +76,13 @@ impl AclEntry {
     /// Refuses an ACL that would never apply.
     fn new_acl(&self) -> Outcome<Acl> {
         let acl = self.acl()?;
-        access::check_effect(&acl)
-            .map_err(|idle| Failure { remedy: idle.remedy, ..Failure::bad(idle.message) })?;
-        match self.host.parse::<IpAddr>() {
-            Ok(host) => Ok(acl.at_host(host)),
-            Err(_) if self.host == WILDCARD => Ok(acl),
-            Err(_) => Err(Failure::bad(
-                "The host must be an IP address, because brokers do not compare host names",
-            )),
-        }
+        access::check_effect(&acl).map_err(refusal)?;
+        access::with_typed_host(&acl, &self.host).map_err(refusal)
     }
+}
+
+fn refusal(idle: NoEffect) -> Failure {
+    Failure { remedy: idle.remedy, ..Failure::bad(idle.message) }
 }
 
 async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Acls> {
@@ -104,6 +100,9 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Acls> {
 
 async fn create(session: Arc<Session>, entries: Vec<AclEntry>) -> Outcome<()> {
     let acls: Vec<_> = entries.iter().map(AclEntry::new_acl).collect::<Outcome<_>>()?;
+    if let Some(idle) = access::unsupported_subnet(&session.admin, &acls).await? {
+        return Err(refusal(idle));
+    }
     session.admin.create_acls(acls.clone()).await.into_iter().collect::<Result<(), _>>()?;
     if let Some(last) = acls.last() {
         settle(&session, last, true).await;

@@ -151,7 +151,7 @@ function Add({ operations, topic }: Props): JSX.Element {
           <Check label="Treat each name as a prefix" value={isPrefix} set={setPrefix} />
         </>
       )}
-      <Field label="Only from this IP address" value={host} set={setHost} placeholder="Any" />
+      <Field label="Only from this IP address or subnet" value={host} set={setHost} placeholder="Any" />
     </Form>
   );
 }
