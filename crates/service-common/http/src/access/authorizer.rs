@@ -12,7 +12,7 @@ use headwater_client::{
     Operation, SendError,
 };
 use headwater_security::Principal;
-use headwater_security::acl::{self, Acl, AclFilter, Acls, Fields, Permission, Policy, WILDCARD};
+use headwater_security::acl::{self, Acl, AclFilter, Acls, Permission, Policy, WILDCARD};
 use headwater_settings::{flag, text};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -275,9 +275,11 @@ impl Inner {
         for acl in listed {
             // A proxy or another server may stand in front of the caller. So a denial counts for every host, and a
             // permission only if it names no host.
-            let everywhere = Acl::from_fields(Fields { host: WILDCARD, ..acl.fields() });
-            let is_denial = acl.permission() == Permission::Deny;
-            acls.insert(if is_denial { everywhere.map_err(|it| it.to_string())? } else { acl });
+            acls.insert(match acl.permission() {
+                _ if acl.host() == WILDCARD => acl,
+                Permission::Deny => acl.with_host(WILDCARD).map_err(|it| it.to_string())?,
+                Permission::Allow => acl.unmatched(),
+            });
         }
         let policy = policy(&self.of_brokers().await?, &self.settings.policy)?;
         Ok(Some(Arc::new(Rules { policy, acls, count })))

@@ -153,6 +153,25 @@ async fn a_changed_acl_applies_to_the_next_request() {
 }
 
 #[tokio::test]
+async fn a_host_or_subnet_only_ever_denies() {
+    let site = Site::start(&[ACLS]);
+    let admin = site.admin("broker");
+    let denial = Acl::deny("User:bob", Operation::Read, reads_orders("User:bob").resource());
+    let mut acls = vec![reads_orders("User:bob"), denial.unwrap().with_host("10.0.0.0/8").unwrap()];
+    let hosts = ["0.0.0.0", "0.0.0.0/0", "0.0.0.0/1", "127.0.0.0/8"];
+    acls.extend(hosts.map(|host| reads_orders("User:alice").with_host(host).unwrap()));
+    acls.push(reads_orders("User:carol"));
+    assert!(admin.create_acls(acls).await.iter().all(Result::is_ok));
+    until(async || admin.describe_acls(AclFilter::default()).await.unwrap().len() == 7).await;
+    let authorizer = Authorizer::new("test", admin, &HttpSettings::loopback());
+    for (name, expected) in [("alice", false), ("bob", false), ("carol", true)] {
+        let permissions = authorizer.permissions(&Principal::user(name)).await.unwrap();
+        let orders = headwater_http::Resource::Topic("orders");
+        assert_eq!(permissions.allows(Operation::Read, orders), expected, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_deleted_acl_and_a_deleted_user_take_effect() {
     let site = Site::start(&[ACLS]);
     let (admin, (url, _)) = (site.admin("broker"), site.serve("broker", "").await);
