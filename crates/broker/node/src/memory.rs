@@ -68,7 +68,9 @@ impl MemorySubsystem {
     /// Tells the controller how many replicas the pool can hold, because any broker may receive the request for them.
     fn register_room(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         let (Some(max), None) = (view.settings.max_replicas, self.replicas.max()) else { return };
-        let Some(own) = node.own_registration(&view.image) else { return };
+        let Some(own) = node.own_registration(&view.image).filter(|own| !own.fenced) else {
+            return;
+        };
         let Some(registered) = replica_limit(own) else { return };
         let hosted = view.partitions.size();
         let room = match view.image.broker_count() {
@@ -82,8 +84,6 @@ impl MemorySubsystem {
         if count < max {
             again.features.push(replica_room_feature(count));
         }
-        // This counts only if the broker has been removed meanwhile.
-        again.fenced = true;
         out.submit(registration_command(node, again), None);
     }
 

@@ -692,6 +692,7 @@ fn the_late_registration_of_a_dead_process_does_not_displace_its_successor() {
         outcome.map(|_| node.core.committed().last_broker_epoch()).map_err(|error| error.code)
     };
     let stale = Err(ErrorCode::StaleBrokerEpoch);
+    assert_eq!(ask(5, 1), stale, "the report of a broker that has been removed");
     assert_eq!([ask(7, -1), ask(6, -1)], [Ok(1), stale], "at the first start");
     assert_eq!([ask(9, 1), ask(8, 1)], [Ok(2), stale], "after a restart");
     assert_eq!(ask(7, 1), stale, "the report of a failed folder");

@@ -306,7 +306,8 @@ impl<T> Driver<T> {
             }
             _ => {
                 !self.fence_unconfirmed_brokers(&command)
-                    || departing_broker(&command).is_some_and(|one| !self.fence_dead_brokers(one))
+                    || departing_broker(&command, self.core.committed())
+                        .is_some_and(|one| !self.fence_dead_brokers(one))
             }
         };
         if must_wait {
@@ -761,10 +762,17 @@ impl<T> Driver<T> {
 }
 
 /// The live broker that `command` removes from the ISRs, if any.
-fn departing_broker(command: &Command) -> Option<BrokerId> {
+fn departing_broker(command: &Command, image: &Image) -> Option<BrokerId> {
     match command {
         Command::RegisterBroker(registration)
-        | Command::RegisterBrokerAfter { registration, .. } => Some(registration.broker),
+        | Command::RegisterBrokerAfter { registration, .. } => {
+            // A running broker also registers again when only its room for replicas has changed.
+            let stays = image.broker(registration.broker).is_some_and(|known| {
+                known.incarnation_id == registration.incarnation_id
+                    && known.log_dirs == registration.log_dirs
+            });
+            if stays { None } else { Some(registration.broker) }
+        }
         Command::ControlledShutdown(broker) => Some(*broker),
         Command::ChangeBrokerState(command) => {
             (command.change == BrokerStateChange::ControlledShutdown).then_some(command.broker)

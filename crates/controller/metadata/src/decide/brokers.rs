@@ -63,7 +63,7 @@ pub(super) fn register(
 }
 
 /// Rejects a stale registration. If another incarnation of the broker is registered, its epoch must equal
-/// `replaced_epoch`, the epoch that the sender last saw.
+/// `replaced_epoch`, the epoch that the sender last saw. A sender that has missed its own removal is rejected too.
 pub(super) fn check_replaced(
     image: &Image,
     command: &RegisterBroker,
@@ -73,6 +73,7 @@ pub(super) fn check_replaced(
         Some(known) if known.incarnation_id != command.incarnation_id => {
             check_broker_epoch(image, command.broker, replaced_epoch)
         }
+        None if replaced_epoch >= 0 => check_broker_epoch(image, command.broker, replaced_epoch),
         _ => Ok(()),
     }
 }

@@ -194,7 +194,11 @@ impl Room {
 
 /// The most replicas that a broker can hold now, if it has a limit.
 pub fn replica_limit(broker: &BrokerImage) -> Option<usize> {
-    limit_of(broker, ROOM_FEATURE).or_else(|| limit_of(broker, REPLICAS_FEATURE))
+    match limit_of(broker, ROOM_FEATURE) {
+        // A broker that is down cannot raise its room again, and must not block new topics.
+        Some(room) if !broker.fenced => Some(room),
+        _ => limit_of(broker, REPLICAS_FEATURE),
+    }
 }
 
 fn limits_below(image: &Image, count: usize) -> Vec<(BrokerId, usize)> {
@@ -375,6 +379,15 @@ mod tests {
         assert_eq!(create_single(cluster, "b"), 3);
         register(cluster, None);
         assert!(create_single(cluster, "c") > 3);
+
+        register(cluster, Some(3));
+        let replicated = || {
+            let topics = vec![NewTopic { partitions: 1, replication_factor: 2, ..create("d") }];
+            Command::CreateTopics(CreateTopics { topics, validate_only: false })
+        };
+        assert_eq!(run(cluster, replicated()), short);
+        cluster.run(Command::FenceBroker(BrokerId(1))).unwrap();
+        assert_eq!(run(cluster, replicated()), Ok(()));
     }
 
     #[test]

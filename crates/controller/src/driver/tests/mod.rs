@@ -138,6 +138,24 @@ fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_ret
     }
 }
 
+#[test]
+fn a_registration_is_a_departure_only_with_a_new_process_or_other_directories() {
+    let mut cluster = Cluster::new(3, 3, NO_FAULTS);
+    cluster.run_for(450);
+    while cluster.leader().is_none() {
+        cluster.run_for(50);
+    }
+    let broker = BrokerId(0);
+    cluster.command(&register(broker, 3));
+    cluster.run_for(2_000);
+    let image = cluster.driver(cluster.leader().unwrap()).image();
+    let Command::RegisterBroker(mut failed) = register(broker, 3) else { panic!() };
+    failed.log_dirs.pop();
+    let commands = [register(broker, 3), register(broker, 4), Command::RegisterBroker(failed)];
+    let departing = commands.map(|command| super::departing_broker(&command, image));
+    assert_eq!(departing, [None, Some(broker), Some(broker)]);
+}
+
 /// Replaces the machines' disks one at a time while the usual faults are injected. A machine first gets an empty disk,
 /// and in a later round gets its old disk back.
 #[test]
