@@ -3,6 +3,7 @@
 //! The whole request is validated before any coordinator record is written, so a rejected request has no effect.
 
 use super::instances::needs_assignment;
+use super::membership::assignment_configs;
 use super::reconcile::CurrentAssignment;
 use super::refusal::{JOIN_EPOCH, LEAVE_EPOCH, Refusal, check};
 use super::state::StreamsGroup;
@@ -225,7 +226,9 @@ impl Groups {
         if request.shutdown_application {
             soft.shutdown_by.get_or_insert_with(|| copy_str(member_id));
         }
-        self.maybe_bump_streams_epoch(turn, group_id, &configured, settings, has_changed);
+        let tags = turn.world.required_client_tags(group_id);
+        let configs = assignment_configs(settings, &tags);
+        self.maybe_bump_streams_epoch(turn, group_id, &configured, configs, has_changed);
         let delay_ms = self.assign_tasks(turn, group_id, &configured, settings);
         let has_other_tasks = self.reconcile_tasks(turn, request, owned.as_ref(), settings);
 
@@ -238,8 +241,7 @@ impl Groups {
         response.acceptable_recovery_lag = settings.acceptable_recovery_lag;
         let statuses = response.status.get_or_insert_default();
         if caller.api_version >= MISSING_TAGS_FROM {
-            statuses
-                .extend(group.missing_tags(member_id, turn.world.required_client_tags(group_id)));
+            statuses.extend(group.missing_tags(member_id, tags));
         }
         if delay_ms > 0 {
             statuses.push(status::new(
@@ -373,8 +375,12 @@ fn check_epoch(
     received: i32,
     owned: Option<&Tasks>,
 ) -> Result<(), Refusal> {
-    let is_within =
-        || owned.is_some_and(|owned| owned.iter().all(|task| current.assigned.contains_key(task)));
+    // The lost response may have made a standby active.
+    let is_assigned = |task: &Task| {
+        current.assigned.contains_key(task)
+            || current.assigned.contains_key(&task.as_role(Role::Active))
+    };
+    let is_within = || owned.is_some_and(|owned| owned.iter().all(is_assigned));
     let is_known = received == JOIN_EPOCH
         || received == current.epoch
         || received < current.epoch && received == current.previous_epoch && is_within();

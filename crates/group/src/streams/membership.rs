@@ -27,22 +27,10 @@ impl Groups {
         turn: &mut Turn<'_>,
         group_id: &Str,
         configured: &ConfiguredTopology,
-        settings: StreamsSettings,
+        configs: Vec<KeyValue>,
         members_changed: bool,
     ) {
         let Some(group) = self.streams(group_id) else { return };
-        let config = |key, value: String| KeyValue {
-            key: Str::from_static(key),
-            value: value.into(),
-            ..Default::default()
-        };
-        let mut configs =
-            vec![config("num.standby.replicas", settings.standby_replicas.to_string())];
-        let tags = turn.world.required_client_tags(group_id);
-        if !tags.is_empty() {
-            let tags: Vec<&str> = tags.iter().map(|tag| &**tag).collect();
-            configs.push(config("rack.aware.assignment.tags", tags.join(",")));
-        }
         let validated = group.topology.as_ref().filter(|_| configured.problem.is_none());
         let mut metadata = StreamsGroupMetadataValue {
             epoch: group.epoch(),
@@ -249,4 +237,19 @@ impl Groups {
             self.timers.schedule(Timer::Streams { group: copy_str(group_id) }, first_ms);
         }
     }
+}
+
+/// The settings whose change causes a new assignment, as the group's record stores them.
+pub(super) fn assignment_configs(settings: StreamsSettings, tags: &[Str]) -> Vec<KeyValue> {
+    let config = |key, value: String| KeyValue {
+        key: Str::from_static(key),
+        value: value.into(),
+        ..Default::default()
+    };
+    let mut configs = vec![config("num.standby.replicas", settings.standby_replicas.to_string())];
+    if !tags.is_empty() {
+        let tags: Vec<&str> = tags.iter().map(|tag| &**tag).collect();
+        configs.push(config("rack.aware.assignment.tags", tags.join(",")));
+    }
+    configs
 }

@@ -90,7 +90,10 @@ fn a_task_changes_its_role_in_one_response() {
     beat(having("a", a, &[0], &[1]));
     assert_eq!(beat(having("b", b, &[], &[0])).1, Some((vec![1], vec![0])));
     beat(alive("a", -1));
-    assert_eq!(beat(having("b", b, &[1], &[0])).1, Some((vec![0, 1], vec![])));
+    // The member repeats its heartbeat if it misses the response.
+    for _ in 0..2 {
+        assert_eq!(beat(having("b", b, &[1], &[0])), (b + 1, Some((vec![0, 1], vec![]))));
+    }
 }
 
 #[test]

@@ -75,6 +75,12 @@ pub(crate) trait Measured: headwater_coordinator::Machine {
 
     fn growth_by<'r>(&self, request: &'r Self::Request, in_transaction: bool) -> Growth<'r>;
 
+    /// Removes the parts of a request that need memory and that the coordinator can do without. Returns whether there
+    /// were any.
+    fn drop_hints(_: &mut Self::Request) -> bool {
+        false
+    }
+
     /// Whether the response to a request copies state.
     fn copies_state(_: &Self::Request) -> bool {
         false
@@ -340,6 +346,13 @@ impl Measured for Groups {
 
     fn growth_by<'r>(&self, request: &'r Self::Request, in_transaction: bool) -> Growth<'r> {
         self.growth(request, in_transaction)
+    }
+
+    /// Task offsets only improve an assignment, so they must not cost a running member its heartbeat.
+    fn drop_hints(request: &mut Self::Request) -> bool {
+        let Api::StreamsGroupHeartbeat(it) = &mut request.api else { return false };
+        let dropped = [it.task_offsets.take(), it.task_end_offsets.take()];
+        dropped.iter().any(Option::is_some)
     }
 
     fn copies_state(request: &Self::Request) -> bool {

@@ -177,15 +177,24 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         &self,
         node: &Node,
         sender: Option<&RequestContext>,
-        (ticket, request, transaction): (Ticket, K::Request, Option<TransactionContext>),
+        (ticket, mut request, transaction): (Ticket, K::Request, Option<TransactionContext>),
         now: Now,
         out: &mut Outbox,
     ) -> Option<K::Response> {
         let limit = K::coordinator(node).budget_size(&node.view().settings);
         if let Some(limit) = limit {
             let principal = sender.map(|sender| &*sender.principal);
-            let request_of = (&request, transaction.is_some());
-            if !K::coordinator(node).admit(self, principal, request_of, limit, now) {
+            let fits = |request: &K::Request| {
+                K::coordinator(node).admit(
+                    self,
+                    principal,
+                    (request, transaction.is_some()),
+                    limit,
+                    now,
+                )
+            };
+            let is_admitted = fits(&request) || (K::drop_hints(&mut request) && fits(&request));
+            if !is_admitted {
                 return Some(K::refuse(&request, K::coordinator(node).refusal()));
             }
         }

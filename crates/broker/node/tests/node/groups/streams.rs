@@ -9,7 +9,7 @@ use headwater_metadata::extension::{QuotaChange, QuotaEntity, QuotaKey};
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
 use headwater_protocol::messages::streams_group_heartbeat::{
-    StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
+    StreamsGroupHeartbeatRequest, Subtopology, TaskOffset, TopicInfo, Topology,
 };
 use headwater_protocol::messages::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
 use headwater_types::ErrorCode;
@@ -166,5 +166,22 @@ fn no_description_of_a_topology_is_asked_for_or_stored() {
             (group.assignor_name.as_deref(), group.topology_description_status),
             (assignor, status)
         );
+    }
+}
+
+#[test]
+fn task_offsets_beyond_the_memory_budget_are_dropped_and_the_member_stays() {
+    let settings = vec![("group.coordinator.memory.bytes", "400000")];
+    let mut broker = coordinator_with(Options { settings, ..Options::default() });
+    for (count, kept) in [(100, 100), (10_000, 100)] {
+        let offsets = (0..count).map(|partition| TaskOffset { partition, ..Default::default() });
+        let beat = StreamsGroupHeartbeatRequest {
+            task_offsets: Some(offsets.collect()),
+            ..joining("g-store-changelog", 0)
+        };
+        assert_eq!(code(broker.request(1, &beat).error_code), ErrorCode::None);
+        let request =
+            StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+        assert_eq!(broker.request(1, &request).groups[0].members[0].task_offsets.len(), kept);
     }
 }
