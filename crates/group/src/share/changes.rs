@@ -29,6 +29,10 @@ const TIMEOUT_MIN_MS: u64 = 5_000;
 /// How often a group with members verifies that its partitions have share state. A group adopted from Kafka has none.
 const VERIFY_INTERVAL_MS: u64 = 300_000;
 
+/// The start offset of a partition that is added to one of the group's topics. With `share.auto.offset.reset=latest`,
+/// the group would otherwise skip the records that arrive before its first fetch.
+const ADDED_START: i64 = 0;
+
 /// A share coordinator operation on the state of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -49,6 +53,14 @@ pub enum Step {
     },
     /// Deletes the partition's share state with DeleteShareGroupState.
     Delete,
+}
+
+impl Step {
+    /// Whether it creates the state of an added partition. Such a partition is not marked as initialising, so that a
+    /// retry can tell it from one whose start offset was removed. A deletion finds it through its topic.
+    fn adds(self) -> bool {
+        matches!(self, Self::Create { start: ADDED_START, .. })
+    }
 }
 
 /// One group's share coordinator operations, by partition.
@@ -88,29 +100,28 @@ impl Groups {
         let state_epoch = group.epoch();
         let initialize = Step::Initialize { state_epoch, start: -1 };
         let (state_partitions, mut steps) = (group.state_partitions(), Steps::new());
-        let step_for = |partition: &TopicPartition, start| {
+        let step_for = |partition: &TopicPartition, is_known_topic: bool| {
             if state_partitions.deleting.contains(&partition.topic) {
                 // Finish the pending deletion of the topic's share state first. The next heartbeat then initialises the
                 // partition.
                 Step::Delete
             } else if state_partitions.resetting.contains(partition) {
                 initialize
+            } else if is_known_topic && !state_partitions.initializing.contains(partition) {
+                Step::Create { state_epoch, start: ADDED_START }
             } else {
-                Step::Create { state_epoch, start }
+                Step::Create { state_epoch, start: -1 }
             }
         };
         for topic in group.topics().into_iter().filter_map(|name| cluster.topic(name)) {
-            // A partition that is added to one of the group's topics begins at offset 0. Otherwise the group would skip
-            // the records that arrive before its first fetch.
             let is_known = partitions_of(cluster, topic.id)
                 .any(|it| state_partitions.initialized.contains(&it));
-            let start = if is_known { 0 } else { -1 };
             let missing = partitions_of(cluster, topic.id)
                 .filter(|it| !state_partitions.initialized.contains(it));
-            steps.extend(missing.map(|partition| (partition, step_for(&partition, start))));
+            steps.extend(missing.map(|partition| (partition, step_for(&partition, is_known))));
         }
         group.is_initialized = steps.is_empty();
-        let missing = steps.iter().filter(|(_, step)| **step != Step::Delete);
+        let missing = steps.iter().filter(|(_, step)| **step != Step::Delete && !step.adds());
         let missing: Vec<TopicPartition> = missing.map(|(partition, _)| *partition).collect();
         if verifies {
             group.verify_ms = now_ms.saturating_add(VERIFY_INTERVAL_MS);
@@ -201,7 +212,9 @@ impl Groups {
                 for (partition, step) in steps {
                     state_partitions.deleting.remove(&partition.topic);
                     state_partitions.resetting.remove(&partition);
-                    if step != Step::Delete && state_partitions.initializing.remove(&partition) {
+                    let was_marked =
+                        step != Step::Delete && state_partitions.initializing.remove(&partition);
+                    if was_marked || step.adds() {
                         has_more |= state_partitions.initialized.insert(partition);
                     }
                 }

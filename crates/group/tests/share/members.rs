@@ -153,6 +153,19 @@ fn the_assignment_follows_the_topics() {
 }
 
 #[test]
+fn an_added_partition_begins_at_zero_also_after_a_failover() {
+    let mut it = Coordinator::new();
+    let epoch = it.join("a", &["u"]);
+    it.cluster.put_topic("u", 2);
+    it.topics_changed();
+    let epoch = it.beat(alive("a", epoch)).member_epoch;
+    it.fail_over();
+    it.beat(alive("a", epoch));
+    assert_eq!(it.end_change(&[]), [(2, 0, initialize(epoch, -1)), (2, 1, create_added(epoch))]);
+    assert_eq!(assigned(&it.beat(alive("a", epoch))), Some(vec![(2, 0), (2, 1)]));
+}
+
+#[test]
 fn a_failed_initialization_is_repeated_and_holds_back_only_its_topic() {
     let mut it = Coordinator::new();
     it.beat(joining("a", &["t", "u"]));

@@ -106,7 +106,7 @@ fn a_reset_has_a_new_epoch_and_keeps_the_group_empty_until_it_ends() {
         Ok(vec![unknown, OK, OK, unknown, ErrorCode::InvalidRequest, unknown])
     );
     assert_eq!(assigned(&it.beat(joining("b", &["t"]))), Some(vec![(1, 0)]));
-    assert_eq!(it.end_change(&[]), [(1, 1, super::create_added(6))]);
+    assert_eq!(it.end_change(&[]), [(1, 1, create(6))]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use headwater_client::{AdminClient, AdminError, CallError, SendError};
 use headwater_metadata::version::SHARE_FEATURE;
 use headwater_protocol::extension::mirror::finding;
 use headwater_types::ErrorCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Offsets = BTreeMap<PartitionKey, ShareOffset>;
 
@@ -135,7 +135,12 @@ fn changes(
     is_reverse: bool,
 ) -> (Vec<Compared>, BTreeMap<PartitionKey, i64>) {
     let (mut compared, mut starts) = (Vec::new(), BTreeMap::new());
+    let mut unstarted = Vec::new();
     for (key, offset) in source {
+        if offset.start.is_none() && existing.get(&key).is_none_or(|own| own.start.is_none()) {
+            unstarted.push(key);
+            continue;
+        }
         let Some((start, end)) = offset.start.zip(end_of(ends, &key)) else { continue };
         // Kafka's start offset may stay before the last completed batch. Without lag, the group has completed all that
         // the source had when our end was read.
@@ -155,6 +160,10 @@ fn changes(
         }
         compared.push(Compared { key, theirs, ours, verdict });
     }
+    // Name the topic's other partitions too. The group would take them for added ones, and start them at offset 0.
+    let topics: BTreeSet<String> = starts.keys().map(|key| key.topic.clone()).collect();
+    unstarted.retain(|key| topics.contains(&key.topic));
+    starts.extend(unstarted.into_iter().map(|key| (key, -1)));
     (compared, starts)
 }
 
@@ -228,6 +237,16 @@ mod tests {
         let ends: EndOffsets = [("jobs".to_owned(), vec![10; 4])].into();
         let expected = BTreeMap::from([(key(0), 10), (key(2), 4)]);
         assert_eq!(changes(offsets(&source), &ours, &ends, false, true).1, expected);
+    }
+
+    #[test]
+    fn a_partition_without_a_start_offset_is_named_with_the_others_of_its_topic() {
+        let ends: EndOffsets = [("jobs".to_owned(), vec![10; 2])].into();
+        let source = offsets(&[(0, Some(4), Some(2)), (1, None, None)]);
+        let (_, starts) = changes(source.clone(), &Offsets::new(), &ends, false, false);
+        assert_eq!(starts, [(key(0), 4), (key(1), -1)].into());
+        let copied = offsets(&[(0, Some(4), None)]);
+        assert_eq!(changes(source, &copied, &ends, false, false).1, BTreeMap::new());
     }
 
     #[test]
