@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from closed import acl, alice, closed_broker
 from harness import case, contains, equal, eventually, main
 from paid_orders import Orders
-from processes import Broker, Kafka, command_line, temporary_folder
+from processes import Broker, Kafka, command_line, temporary_folder, write_properties
 from processes.cluster import PATIENCE_S
 from systems import Input, java, new_topic, producer
 from under_fire import three_nodes
@@ -100,6 +100,38 @@ def a_streams_group_of_apache_kafka_goes_on_after_its_adoption():
             node.at = broker.at
             equal(group(), left)
             process(range(500, 1_000))
+
+
+@case
+def a_static_member_returns_to_its_tasks_as_on_apache_kafka():
+    with temporary_folder() as folder, ExitStack() as at_end:
+        node = SimpleNamespace(folder=folder, at_end=at_end, at=None)
+        words = java(node, "streams")
+        write_properties(folder / "static.properties", {"group.instance.id": "pod-0"})
+
+        def process(numbers: range) -> tuple[int, list[str]]:
+            """Runs the application and closes it. Gives the group's epoch, and the tasks of the member that is away."""
+            writer = producer(node)
+            for number in numbers:
+                orders.write(writer, number)
+            equal(writer.flush(PATIENCE_S), 0, "unsent records")
+            streams = orders.start(node, words, "streams", folder / "static.properties")
+            streams.must_give(orders.output(range(numbers.stop)))
+            streams.stop()
+            [group] = command_line("-b", node.at, "streams", "describe", "paid-orders")["groups"]
+            equal([member["epoch"] for member in group["members"]], [-2], "the members' epochs")
+            return group["epoch"], group["members"][0]["active"]
+
+        with Kafka(folder / "kafka") as kafka:
+            node.at = kafka.at
+            orders = Orders([new_topic(node, replicas=1) for _ in range(4)])
+            left = process(range(100))
+        with Broker(folder).serving() as broker:
+            equal(broker.stop(), 0)
+        command_line("log", "adopt", kafka.folder / "data-1", "--data", folder / "data", "--groups", "--transactions", "--execute")
+        with Broker(folder).serving() as broker:
+            node.at = broker.at
+            equal(process(range(100, 200)), left)
 
 
 if __name__ == "__main__":

@@ -52,6 +52,8 @@ public class PaidOrders {
                 settings.load(file);
             }
         }
-        new KafkaStreams(builder.build(), settings).start();
+        var streams = new KafkaStreams(builder.build(), settings);
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        streams.start();
     }
 }
