@@ -275,7 +275,7 @@ fn the_controller_gives_no_replicas_to_a_broker_whose_pool_is_full() {
         broker.tick();
         let topics = vec![NewTopic {
             name: "t".into(),
-            partitions: 7_000,
+            partitions: 6_000,
             replication_factor: 2,
             ..NewTopic::default()
         }];
