@@ -61,10 +61,10 @@ fn a_stored_batch_that_the_memory_cannot_hold_only_delays_the_compaction() {
     assert_eq!(found(&log), [(1, "a".to_owned())]);
 }
 
-/// Kafka 4.4 gives this message for a record with a key of 1 byte and a value of 1,000.
+/// The message is that of Kafka 4.4. Each record has 12 bytes besides its value.
 #[test]
 fn only_compressed_records_are_held_to_the_decompressed_limit() {
-    let (small, large) = ("v".repeat(999), "v".repeat(1000));
+    let (small, large) = ("v".repeat(995), "v".repeat(996));
     let refusal = "Invalid record size: 1008 exceeds the configured maximum record size of 1007.";
     let limited =
         LogConfig { max_decompressed_message_bytes: 1007, cleanup_compact: false, ..roomy() };
