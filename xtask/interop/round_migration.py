@@ -6,6 +6,7 @@ the judge. Both cases share one Kafka, which the second one stops.
 import functools
 import json
 import os
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -113,14 +114,16 @@ def a_mirror_takes_a_secured_cluster() -> None:
         contains(headwater(at, "mirror", "stop", "old", "--execute", "--wait", "2s", fails=True), "open-transaction")
         headwater(at, "mirror", "resume", "old")
         tenants("commit", kafka.at)
-        verified = headwater(at, "mirror", "verify", "old", "--deep")
+        # Kafka's start offset stays before the last batch of finished jobs, and no request reveals which jobs those are.
+        verified = headwater(at, "mirror", "verify", "old", "--deep", fails=True)
+        (repeated,) = re.findall(r"Share group 'workers' .* gets them again .*\[id (\w+)]", verified)
+        headwater(at, "mirror", "accept", "old", repeated)
+        headwater(at, "mirror", "verify", "old", "--deep")
         headwater(at, "mirror", "stop", "old", "--execute")
 
         assert_same(at, tenants("describe", kafka.at))
-        got, orders = resume(at), f"{LATE} open-0 open-1 open-2"
-        # Kafka does not reveal which jobs above a share group's start offset are done.
-        jobs = f"early-0 early-1 early-2 {LATE}" if "gets them again" in verified else LATE
-        equal(got, {"classic": orders, "consumer": orders, "share": jobs, "streams": "[4, 5, 6]"})
+        orders, jobs = f"{LATE} open-0 open-1 open-2", f"early-0 early-1 early-2 {LATE}"
+        equal(resume(at), {"classic": orders, "consumer": orders, "share": jobs, "streams": "[4, 5, 6]"})
 
 
 def has_ended(pid: int) -> None:

@@ -91,7 +91,7 @@ pub(super) async fn run(
     }
 }
 
-/// Tells how many completed records a group would get again. No request reveals which ones they are.
+/// Blocks the cut-over if a group would get completed records again. No request reveals which ones they are.
 fn report_repeated(
     group: &str,
     source: &Offsets,
@@ -105,7 +105,7 @@ fn report_repeated(
             "Share group '{group}' has completed up to {count} records above its start offsets, and gets them again \
              here. To avoid that, let it finish its lag at the source."
         );
-        findings.warn(finding::UNSUPPORTED, group, text);
+        findings.differ(group, text);
     }
 }
 
