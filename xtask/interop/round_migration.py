@@ -134,7 +134,8 @@ def has_ended(pid: int) -> None:
 def an_offline_migration_takes_a_secured_cluster() -> None:
     kafka = source()
     kafka_file = kafka.folder / "node-1.properties"
-    reused = [line for line in kafka_file.read_text().splitlines() if not line.startswith(("advertised.", "controller.quorum.", "log.dirs", "listeners", "node.id"))]
+    own = ("advertised.", "controller.quorum.", "log.dirs", "listeners", "node.id")
+    reused = [line for line in kafka_file.read_text().splitlines() if not line.startswith(own)]
     with Cluster(*reused, AUTO_JOIN) as cluster:
         def migrate(*words: str, nodes: tuple[int, ...] = VOTERS, changed: str = "metrics.listener=", fails: bool = True) -> Any:
             file = write_properties(SCRATCH / "node.properties", *cluster.settings(1), changed)
