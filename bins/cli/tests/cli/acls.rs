@@ -21,12 +21,12 @@ fn a_subnet_allows_and_denies_its_clients_also_after_a_restart() {
     let (mut broker, desk) = start();
     desk.ok("topic create t", "");
     desk.ok("acl add User:* write topic t --host 10.0.0.0/8 --host ::/0", "");
-    desk.says("produce t", "a\n", 1, "uthoriz");
+    desk.says("produce t", "a\n", 1, "TOPIC_AUTHORIZATION_FAILED");
     desk.ok("acl add User:* write topic t --host 127.9.9.9/8", "");
     desk.ok("produce t", "a\n");
     desk.ok("acl add User:ANONYMOUS write topic t --deny --host 127.0.0.0/31", "");
     broker.restart();
-    desk.says("produce t", "a\n", 1, "uthoriz");
+    desk.says("produce t", "a\n", 1, "TOPIC_AUTHORIZATION_FAILED");
     let remove = "acl remove User:ANONYMOUS write topic t --deny --host";
     desk.says(&format!("{remove} 127.0.0.1"), "", 1, "no ACL says");
     desk.ok(&format!("{remove} 127.0.0.0/31"), "");
