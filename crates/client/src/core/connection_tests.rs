@@ -49,10 +49,10 @@ fn versions(apis: &[(i16, i16, i16)]) -> ApiVersionsResponse {
     ApiVersionsResponse { api_keys: apis.iter().map(api).collect(), ..Default::default() }
 }
 
-/// The API versions that the fake brokers advertise by default: ApiVersions v0-4, Metadata v0-12 and DescribeCluster
+/// The API versions that the fake brokers advertise by default: ApiVersions v0-5, Metadata v0-12 and DescribeCluster
 /// v0.
 fn default_versions() -> ApiVersionsResponse {
-    versions(&[(18, 0, 4), (3, 0, 12), (60, 0, 0)])
+    versions(&[(18, 0, 5), (3, 0, 12), (60, 0, 0)])
 }
 
 /// Takes the connection's pending output, and returns each request's API key, API version and correlation id.
@@ -78,8 +78,8 @@ fn connection() -> TestConnection {
 
 fn ready() -> TestConnection {
     let mut connection = connection();
-    assert_eq!(sent(&mut connection), [(18, 4, 0)]);
-    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 4));
+    assert_eq!(sent(&mut connection), [(18, 5, 0)]);
+    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 5));
     assert!(matches!(events(&mut connection)[..], [Event::Ready(_)]));
     connection
 }
@@ -121,7 +121,7 @@ fn no_request_is_accepted_before_the_versions_are_known() {
 #[test]
 fn an_unsupported_api_versions_request_is_retried_within_the_brokers_range() {
     let mut connection = connection();
-    assert_eq!(sent(&mut connection), [(18, 4, 0)]);
+    assert_eq!(sent(&mut connection), [(18, 5, 0)]);
     // An ApiVersions response with UNSUPPORTED_VERSION (35) is encoded as version 0, regardless of the requested
     // version.
     let mut refusal = versions(&[(18, 0, 2)]);
@@ -138,7 +138,7 @@ fn api_versions_falls_back_to_version_zero_if_the_broker_sends_no_range() {
     let mut refusal = versions(&[]);
     refusal.error_code = 35;
     connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 0));
-    assert_eq!(sent(&mut connection), [(18, 4, 0), (18, 0, 1)]);
+    assert_eq!(sent(&mut connection), [(18, 5, 0), (18, 0, 1)]);
     // If the broker rejects version 0 too, there is no common version.
     connection.received_bytes(1_002, &response_frame(1, 0, &refusal, 0));
     assert!(matches!(closed_with(&mut connection), ConnectionError::NoCommonApiVersions { .. }));
@@ -148,7 +148,7 @@ fn api_versions_falls_back_to_version_zero_if_the_broker_sends_no_range() {
 fn an_unusable_version_range_fails_the_negotiation() {
     // Each broker range leaves no lower ApiVersions version to retry with: it is entirely newer, ends at the version
     // just rejected, or is negative.
-    for range in [(18, 5, 9), (18, 0, 4), (18, -3, -1)] {
+    for range in [(18, 6, 9), (18, 0, 5), (18, -3, -1)] {
         let mut connection = connection();
         let mut refusal = versions(&[range]);
         refusal.error_code = 35;
@@ -162,8 +162,8 @@ fn an_unusable_version_range_fails_the_negotiation() {
 fn a_rejected_software_name_is_omitted_in_a_single_retry() {
     let mut connection = connection();
     let refusal = ApiVersionsResponse { error_code: 42, ..Default::default() };
-    connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 4));
-    assert_eq!(sent(&mut connection), [(18, 4, 0), (18, 2, 1)]);
+    connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 5));
+    assert_eq!(sent(&mut connection), [(18, 5, 0), (18, 2, 1)]);
     connection.received_bytes(1_002, &response_frame(1, 0, &refusal, 2));
     assert_eq!(closed_with(&mut connection), ConnectionError::NegotiationRefused { code: 42 });
 }
@@ -182,13 +182,13 @@ fn the_negotiation_times_out_if_the_broker_does_not_respond() {
 #[test]
 fn responses_reach_their_callers_wherever_the_bytes_are_split() {
     let stream = [
-        response_frame(0, 0, &default_versions(), 4),
+        response_frame(0, 0, &default_versions(), 5),
         response_frame(1, 1, &cluster("first"), 0),
         response_frame(2, 1, &MetadataResponse::default(), 12),
         response_frame(3, 1, &cluster("third"), 0),
     ]
     .concat();
-    let handshake = response_frame(0, 0, &default_versions(), 4).len();
+    let handshake = response_frame(0, 0, &default_versions(), 5).len();
     for split in handshake..=stream.len() {
         let mut connection = connection();
         connection.received_bytes(1_001, &stream[..handshake]);
@@ -220,7 +220,7 @@ fn responses_reach_their_callers_wherever_the_bytes_are_split() {
 
 #[test]
 fn the_handshake_may_arrive_in_any_two_pieces() {
-    let bytes = response_frame(0, 0, &default_versions(), 4);
+    let bytes = response_frame(0, 0, &default_versions(), 5);
     for split in 0..=bytes.len() {
         let mut connection = connection();
         connection.received_bytes(1_001, &bytes[..split]);
@@ -275,7 +275,7 @@ fn a_frame_without_room_for_a_header_ends_the_connection() {
 fn an_oversized_response_closes_the_connection_before_it_is_read() {
     let config = ConnectionConfig { response_bytes_max: 1_000, ..Default::default() };
     let mut connection = TestConnection::new(config, 1_000);
-    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 4));
+    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 5));
     assert!(matches!(events(&mut connection)[..], [Event::Ready(_)]));
     send_request(&mut connection, 1);
     connection.received_bytes(2_001, &1_001i32.to_be_bytes());
@@ -302,7 +302,7 @@ fn an_idle_connection_is_closed() {
 
     let config = ConnectionConfig { idle_ms_max: u64::MAX, ..Default::default() };
     let mut patient = TestConnection::new(config, 0);
-    patient.received_bytes(1, &response_frame(0, 0, &default_versions(), 4));
+    patient.received_bytes(1, &response_frame(0, 0, &default_versions(), 5));
     assert_eq!(patient.deadline_ms(), None);
 }
 
@@ -322,7 +322,7 @@ fn an_overdue_response_closes_the_connection() {
 fn requests_in_flight_are_bounded() {
     let config = ConnectionConfig { in_flight_max: 2, ..Default::default() };
     let mut connection = TestConnection::new(config, 1_000);
-    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 4));
+    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 5));
     send_request(&mut connection, 1);
     send_request(&mut connection, 2);
     let options = SendOptions { version: 0, timeout_ms: 100 };
