@@ -31,7 +31,7 @@ where
     });
 }
 
-/// Streams groups came later than the crate, and the others here are our own.
+/// Streams groups and UnregisterController came later than the crate, and the others here are our own.
 macro_rules! test_one {
     (mirror $($rest:tt)*) => {};
     (tier $($rest:tt)*) => {};
@@ -39,6 +39,8 @@ macro_rules! test_one {
     (delete_transactional_ids $($rest:tt)*) => {};
     (streams_group_heartbeat $($rest:tt)*) => {};
     (streams_group_describe $($rest:tt)*) => {};
+    (streams_group_topology_description_update $($rest:tt)*) => {};
+    (unregister_controller $($rest:tt)*) => {};
     ($module:ident $request:ident $response:ident) => {
         #[test]
         fn $module() {
