@@ -151,9 +151,11 @@ def an_offline_migration_takes_a_secured_cluster() -> None:
         equal(items(migrate("--check")), {UNKNOWN_CONFIG})
         equal(items(migrate("--check", changed=f"{AUTHORIZER}=")), {UNKNOWN_CONFIG, AUTHORIZER})
         equal(items(migrate("--check", changed="allow.everyone.if.no.acl.found=true")), {UNKNOWN_CONFIG, "allow.everyone.if.no.acl.found"})
+        contains(migrate("--check", changed=f"log.dirs={kafka.folder / 'data-1'}"), "Kafka's own directory")
+        without = ["--without", UNKNOWN_CONFIG]
+        contains(migrate(*without, "--execute"), "has not been prepared")
         with Broker(cluster.home(1)).serving() as alone:
             equal(alone.stop(), 0)
-        without = ["--without", UNKNOWN_CONFIG]
         contains(migrate(*without, "--execute"), "in use")
 
         # The replicas of node 3 lack the open transaction.
@@ -167,6 +169,7 @@ def an_offline_migration_takes_a_secured_cluster() -> None:
         equal(items(migrate(*without, "--execute", nodes=(1, 3))), {"broker-2"})
         equal(list((cluster.home(1) / "data").glob("orders-*")), [], "the partitions after a refusal")
         equal(migrate(*without, "--execute", fails=False)["executed"], True)
+        contains(migrate(*without, "--execute"), "if the migration has ended, start the node")
 
         cluster.launch(1)
         cluster.launch(2, 3)

@@ -106,6 +106,15 @@ pub enum Error {
     /// The target of a migration has other nodes.
     #[error("node {0} belongs to a cluster, and a migration needs a new single node")]
     NotAlone(BrokerId),
+    /// The node of a migration has never run on this directory.
+    #[error("{}: the node has not been prepared", .0.display())]
+    Unprepared(PathBuf),
+    /// The node of a migration has this partition already.
+    #[error("the node already has {}", .0.display())]
+    NotNew(PathBuf),
+    /// The node's file names this directory of Apache Kafka.
+    #[error("the node's file names Kafka's own directory {}", .0.display())]
+    SharedWithKafka(PathBuf),
     /// A file of settings is invalid.
     #[error("{0}")]
     NodeConfig(String),
@@ -184,6 +193,15 @@ impl Error {
             Self::Unused(_) | Self::NoMetadata(_) => {
                 "start the broker on it once and stop it; where metadata.log.dir is another directory, give --metadata-dir"
             }
+            Self::Unprepared(_) => {
+                "run `headwater-broker --set node.id=ID --set log.dirs=DIR` with the values and any metadata.log.dir of \
+                 its file, and stop it once it listens"
+            }
+            Self::NotNew(_) => {
+                "if the migration has ended, start the node; if it was interrupted, empty the node's directories, and \
+                 begin again"
+            }
+            Self::SharedWithKafka(_) => "give the node its own log.dirs and metadata.log.dir",
             Self::NoKafkaMetadata => {
                 "add Kafka's metadata.log.dir; a cluster with ZooKeeper has none, and needs a mirror or `headwater log adopt`"
             }

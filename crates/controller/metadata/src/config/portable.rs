@@ -1,5 +1,6 @@
 //! Tells a migration which configs of another cluster matter, and which of them this cluster would honour.
 
+use super::protections;
 use super::rules::TableRules;
 use super::table::ConfigTable;
 use super::topic::broker_names;
@@ -49,6 +50,7 @@ pub fn broker_spec(name: &str) -> Option<&'static ConfigSpec> {
 pub fn is_portable(name: &str) -> bool {
     match broker_spec(name) {
         Some(spec) if OF_PRINCIPALS.contains(&spec.name) => true,
+        Some(spec) if protections::is_unsupported(spec.name) => true,
         Some(spec) if spec.status == Status::Inapplicable => false,
         _ => !OF_INSTALLATION.iter().any(|beginning| name.starts_with(beginning)),
     }
@@ -130,5 +132,6 @@ mod tests {
         assert_eq!(names.map(is_topic_default), [true, false, false, false]);
         let of_listener = ["listener.name.a.ssl.client.auth", "listener.name.a.ssl.key.password"];
         assert_eq!(of_listener.map(is_portable), [true, false]);
+        assert!(is_portable("create.topic.policy.class.name"));
     }
 }

@@ -67,6 +67,11 @@ pub(super) fn split_key_error(setting: &Setting) -> Option<ServerConfigError> {
     })
 }
 
+/// Whether a setting names a Java class that guards a cluster, and that Headwater cannot run.
+pub(super) fn is_unsupported(name: &str) -> bool {
+    PROTECTIONS.iter().any(|(protection, _)| *protection == name)
+}
+
 fn unsupported_reason(name: &str, value: &str) -> Option<String> {
     let (_, without) = PROTECTIONS.iter().find(|(protection, _)| *protection == name)?;
     let remedy = match name.ends_with(".policy.class.name") {

@@ -100,12 +100,23 @@ pub fn plan(options: &Options) -> Result<Plan, Error> {
     let Survey { server, folders, metadata, inheritance, mut problems, report } =
         Survey::of(&*disk, options)?;
     let sources = replicas::choose(&*disk, &folders, &metadata, &mut problems)?;
+    let data = server.log_dirs.first().unwrap_or(&server.metadata_log_dir).clone();
+    let mut targets =
+        sources.iter().map(|one| data.join(format!("{}-{}", one.topic, one.partition)));
+    if let Some(target) = targets.find(|target| target.exists()) {
+        return Err(Error::NotNew(target));
+    }
     let mut adoption = None;
-    if !sources.is_empty() {
-        let data = server.log_dirs.first().unwrap_or(&server.metadata_log_dir).clone();
+    // An adoption would only repeat that a partition is missing.
+    if !sources.is_empty() && problems.all.iter().all(|problem| problem.item.is_some()) {
         let mut place = adopt::Options::new(options.sources.clone(), data);
         place.metadata_dir = Some(server.metadata_log_dir.clone());
-        let plan = adopt::plan_inheritance(&place, sources, inheritance)?;
+        let plan = match adopt::plan_inheritance(&place, sources, inheritance) {
+            Err(Error::Unused(folder) | Error::NoMetadata(folder)) => {
+                Err(Error::Unprepared(folder))
+            }
+            outcome => outcome,
+        }?;
         for text in plan.refusals() {
             problems.refuse(text.clone());
         }
@@ -156,6 +167,10 @@ impl<'a> Survey<'a> {
         let server = read_server(&options.node_config)?;
         let (mut folders, mut cluster_ids) = (Vec::new(), BTreeSet::new());
         for folder in &options.sources {
+            let mut own = server.log_dirs.iter().chain([&server.metadata_log_dir]);
+            if own.any(|own| system::same_file(own, folder)) {
+                return Err(Error::SharedWithKafka(folder.clone()));
+            }
             let identity = log_dir_identity(disk, folder)?;
             let identity = identity.ok_or_else(|| Error::NoIdentity(folder.clone()))?;
             folders.push((identity.node.0, folder));

@@ -48,7 +48,10 @@ pub fn choose(
             }
             match longest(disk, copies)? {
                 Some(copy) => chosen.push(copy),
-                None => problems.refuse(format!("No directory has an in-sync replica of {name}.")),
+                None => problems.refuse(format!(
+                    "No directory has an in-sync replica of {name}. If it is lost, start Kafka, and elect an unclean \
+                     leader or delete the topic."
+                )),
             }
         }
     }

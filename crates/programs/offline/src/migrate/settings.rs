@@ -42,11 +42,18 @@ pub fn compare_files(kafka: &File, own: &File, metadata: &Metadata, problems: &m
         };
         let [theirs, ours] = [kafka, own].map(|file| {
             let text = file.get(name).map(String::as_str).or(spec.default_text())?;
+            let text = Some(text).filter(|text| !text.trim().is_empty())?;
             Some(spec.parse(text).map_or_else(|_| text.to_owned(), |value| value.to_text()))
         });
-        if theirs != ours {
-            problems.add(name, format!("{name} differs between Kafka's file and the node's."));
+        if theirs == ours {
+            continue;
         }
+        let text = match (kafka.contains_key(name), own.contains_key(name)) {
+            (true, false) => format!("Only Kafka's file sets {name}."),
+            (false, true) => format!("Only the node's file sets {name}."),
+            _ => format!("{name} differs between Kafka's file and the node's."),
+        };
+        problems.add(name, text);
     }
     let has_authorizer = |file: &File| file.get(AUTHORIZER).is_some_and(|it| !it.trim().is_empty());
     if !metadata.acls.is_empty() && !has_authorizer(kafka) && !has_authorizer(own) {
@@ -264,13 +271,20 @@ mod tests {
             pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
         };
         let kafka = file(
-            "log.dirs=/a num.io.threads=9 num.partitions=1 ssl.principal.mapping.rules=RULE:a/b/ vendor.x=1",
+            "log.dirs=/a num.io.threads=9 num.partitions=1 ssl.principal.mapping.rules=RULE:a/b/ vendor.x=1 \
+             client.quota.callback.class=a.B alter.config.policy.class.name=",
         );
         let own = file("log.dirs=/b log.retention.ms=5 registry.port=1 vendor.x=1");
         let mut problems = Problems::new(&[]);
         compare_files(&kafka, &own, &Metadata::default(), &mut problems);
         let items = Vec::from_iter(problems.all.into_iter().filter_map(|one| one.item));
-        assert_eq!(items, ["log.retention.ms", "ssl.principal.mapping.rules", "vendor.x"]);
+        let expected = [
+            "client.quota.callback.class",
+            "log.retention.ms",
+            "ssl.principal.mapping.rules",
+            "vendor.x",
+        ];
+        assert_eq!(items, expected);
     }
 
     #[test]
