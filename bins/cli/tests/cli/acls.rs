@@ -22,7 +22,7 @@ fn a_subnet_allows_and_denies_its_clients_also_after_a_restart() {
     desk.ok("topic create t", "");
     desk.ok("acl add User:* write topic t --host 10.0.0.0/8 --host ::/0", "");
     desk.says("produce t", "a\n", 1, "TOPIC_AUTHORIZATION_FAILED");
-    desk.ok("acl add User:* write topic t --host 127.9.9.9/8", "");
+    desk.ok("acl add User:* write topic t --host 127.0.0.0/8", "");
     desk.ok("produce t", "a\n");
     desk.ok("acl add User:ANONYMOUS write topic t --deny --host 127.0.0.0/31", "");
     broker.restart();
@@ -34,9 +34,14 @@ fn a_subnet_allows_and_denies_its_clients_also_after_a_restart() {
 }
 
 #[test]
-fn a_host_that_matches_nobody_is_refused() {
+fn a_host_that_matches_nobody_or_is_ambiguous_is_refused() {
     let (_broker, desk) = start();
-    for (host, said) in [("10.0.0.0/33", "Invalid CIDR"), ("localhost", "do not compare names")] {
+    for (host, said) in [
+        ("10.0.0.0/33", "Invalid CIDR"),
+        ("localhost", "do not compare names"),
+        ("0.0.0.0", "no client has"),
+        ("192.168.1.5/2", "all of 192.0.0.0/2"),
+    ] {
         desk.says(&format!("acl add User:a read topic t --host {host}"), "", 2, said);
     }
     let added = desk.json("acl add User:a read topic t --host ::1");
@@ -56,7 +61,9 @@ fn an_explanation_names_each_subnet_with_another_answer() {
     let report: serde_json::Value = serde_json::from_str(&output).unwrap();
     let notes = report["notes"].as_array().unwrap().iter();
     let notes: Vec<_> = notes.map(|it| it.as_str().unwrap().split(':').next()).collect();
-    let expected = ["But yes from 0.0.0.0/0", "But no from 0.0.0.0/8", "But no from 10.0.0.0"];
-    assert_eq!((code, json!(notes)), (1, json!(expected)));
+    let expected = ["But no over IPv6", "But no from 0.0.0.0/8", "But no from 10.0.0.0"];
+    assert_eq!((code, json!(notes)), (0, json!(expected)));
     assert_eq!(desk.json("acl explain User:a read topic t --host 10.0.0.1")["allowed"], true);
+    desk.ok("acl add User:a read topic t --deny --host 0.0.0.0/0", "");
+    assert_eq!(desk.run("acl explain User:a read topic t", "").0, 1);
 }

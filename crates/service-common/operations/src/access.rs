@@ -59,10 +59,15 @@ pub fn check_effect(acl: &Acl) -> Result<(), NoEffect> {
 /// Kafka matches.
 ///
 /// # Errors
-/// No client would match the host.
+/// No client would match the host, or it is ambiguous.
 pub fn with_typed_host(acl: &Acl, host: &str) -> Result<Acl, NoEffect> {
     let refusal = |message| NoEffect { message, remedy: None };
     if let Ok(address) = host.parse::<IpAddr>() {
+        if address.is_unspecified() {
+            return Err(refusal(format!(
+                "no client has the address {address}: leave the host out to name all"
+            )));
+        }
         return Ok(acl.clone().at_host(address));
     }
     let acl = acl.with_host(host).map_err(|error| refusal(error.to_string()))?;
@@ -70,6 +75,14 @@ pub fn with_typed_host(acl: &Acl, host: &str) -> Result<Acl, NoEffect> {
     if host != WILDCARD && acl.subnet().is_none() {
         let text = "the host must be an IP address or a subnet such as 10.0.0.0/8, because brokers do not compare names";
         return Err(refusal(text.to_owned()));
+    }
+    // A broker ignores the bits after the length, so a mistyped length would go unnoticed.
+    if let Some((subnet, (address, _))) = acl.subnet().zip(host.split_once('/'))
+        && address.parse().is_ok_and(|address: IpAddr| address != subnet.first())
+    {
+        return Err(refusal(format!(
+            "{host} would match all of {subnet}: write that subnet, or only the address"
+        )));
     }
     Ok(acl)
 }

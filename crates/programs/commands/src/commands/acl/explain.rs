@@ -14,7 +14,7 @@ use headwater_client::admin::{ConfigResource, DescribeConfigs};
 use headwater_client::{AdminClient, ErrorCode};
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 const SETTINGS_UNKNOWN: &str = "The answer counts only ACLs, because the broker does not show whether \
                                 super.users or allow.everyone.if.no.acl.found allow it.";
@@ -37,7 +37,7 @@ pub struct Explain {
     /// The name of the resource; the cluster has none
     name: Option<String>,
 
-    /// The client's IP address; without it, one that no ACL names
+    /// The client's IP address; without it, one of IPv4 that only 0.0.0.0/0 matches
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
 }
@@ -86,36 +86,54 @@ impl Explain {
         let (is_known, policy) = (policy.is_some(), policy.unwrap_or_default());
         let access = |host| Access::new(&self.principal, host, self.operation, self.kind, name);
         let from = |host| policy.decide(Some(acls), &access(host));
-        // Subnets may cover all addresses, so no address can stand for one that no ACL names.
-        let unnamed =
-            |acl: &Acl| if acl.subnet().is_some() { acl.unmatched() } else { acl.clone() };
+        // Subnets may cover all addresses together, so no address can stand for one that no ACL names.
+        let unnamed = |acl: &Acl| match acl.subnet() {
+            Some(subnet) if !is_whole_family(subnet) => acl.unmatched(),
+            _ => acl.clone(),
+        };
         let general: Acls = acls.iter().map(unnamed).collect();
         let decision = match self.host {
             Some(host) => from(host),
             None => policy.decide(Some(&general), &access(Ipv4Addr::UNSPECIFIED.into())),
         };
         let allowed = decision.is_allowed();
-        let subnets = acls.iter().filter_map(Acl::subnet).filter(|_| self.host.is_none());
-        let exceptions = exceptions(&subnets.collect(), allowed, |host| from(host).is_allowed());
-        let notes = exceptions.into_iter().map(|(subnet, host)| {
-            format!("But {} from {subnet}: {}", yes_or_no(from(host).is_allowed()), from(host))
-        });
+        let mut notes = Vec::new();
+        if self.host.is_none() {
+            let subnets: BTreeSet<_> = acls.iter().filter_map(Acl::subnet).collect();
+            let in_v6 = policy.decide(Some(&general), &access(Ipv6Addr::UNSPECIFIED.into()));
+            if in_v6.is_allowed() != allowed {
+                notes.push(format!("But {} over IPv6: {in_v6}", yes_or_no(!allowed)));
+            }
+            let wide = |host: IpAddr| if host.is_ipv4() { allowed } else { in_v6.is_allowed() };
+            for (subnet, host) in exceptions(&subnets, wide, |host| from(host).is_allowed()) {
+                let decision = from(host);
+                notes.push(format!(
+                    "But {} from {subnet}: {decision}",
+                    yes_or_no(decision.is_allowed())
+                ));
+            }
+        }
+        if !allowed && !is_known {
+            notes.push(SETTINGS_UNKNOWN.to_owned());
+        }
         Report {
             allowed,
             reason: decision.to_string(),
             acl: if let Decision::Acl(acl) = decision { Some(acl.into()) } else { None },
-            notes: notes
-                .chain((!allowed && !is_known).then(|| SETTINGS_UNKNOWN.to_owned()))
-                .collect(),
+            notes,
         }
     }
+}
+
+fn is_whole_family(subnet: Subnet) -> bool {
+    subnet.first().is_unspecified() && subnet.end().is_none()
 }
 
 /// The subnets whose answer differs from that of the next wider one, or else from `general`. Each comes with one of its
 /// addresses that is in no narrower subnet.
 fn exceptions(
     subnets: &BTreeSet<Subnet>,
-    general: bool,
+    general: impl Fn(IpAddr) -> bool,
     allows: impl Fn(IpAddr) -> bool,
 ) -> Vec<(Subnet, IpAddr)> {
     let (mut found, mut wider) = (Vec::new(), Vec::<(Subnet, bool)>::new());
@@ -131,7 +149,7 @@ fn exceptions(
         let Some(address) = free.filter(|address| subnet.contains(*address)) else { continue };
         wider.retain(|(other, _)| other.contains(address));
         let is_allowed = allows(address);
-        if is_allowed != wider.last().map_or(general, |(_, is_allowed)| *is_allowed) {
+        if is_allowed != wider.last().map_or(general(address), |(_, is_allowed)| *is_allowed) {
             found.push((subnet, address));
         }
         wider.push((subnet, is_allowed));
