@@ -211,9 +211,9 @@ impl ProduceError {
                     Some(ErrorCode::RecordListTooLarge) => {
                         Some("lower the producer's batch.size, or raise the topic's segment.bytes")
                     }
-                    Some(ErrorCode::InvalidRecord) => {
-                        Some("a compacted topic takes no record without a key")
-                    }
+                    Some(ErrorCode::InvalidRecord) => Some(
+                        "a compacted topic takes no record without a key, and none takes one above its max.decompressed.message.bytes",
+                    ),
                     Some(ErrorCode::InvalidTimestamp) => Some(
                         "the topic's message.timestamp.before.max.ms and .after.max.ms say which times it takes",
                     ),
