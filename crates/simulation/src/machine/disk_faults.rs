@@ -43,6 +43,9 @@ impl Machine {
             );
         }
         self.decayed_files.extend(rotten.files.iter().map(|(path, _)| path.clone()));
+        let left: Vec<_> = self.disk.files().into_iter().map(|(path, _)| path).collect();
+        let damaged = rotten.files.iter().map(|(path, _)| path);
+        self.removed_files.extend(damaged.filter(|path| !left.contains(path)).cloned());
         for damage in &rotten.lost {
             if !self.decayed.contains(damage) {
                 self.decayed.push(damage.clone());
@@ -71,6 +74,13 @@ impl Machine {
     /// left behind, because a broker never removes a directory with an unknown topic id.
     pub(crate) fn may_be_stray(&self, file: &Path) -> bool {
         self.decays() && self.decayed_files.contains(&file.with_file_name("partition.metadata"))
+    }
+
+    /// Whether a file is the index of a segment that `decay` has removed. A log keeps it until it opens without damage.
+    /// That takes another start if retention, and not a repair, ends the damage.
+    pub(crate) fn is_index_of_lost_segment(&self, file: &Path) -> bool {
+        file.extension().is_some_and(|ending| ending == "index")
+            && self.removed_files.contains(&file.with_extension("log"))
     }
 
     /// Whether an fsync has failed or is scheduled to fail, and the disk has not been replaced since.

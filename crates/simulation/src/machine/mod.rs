@@ -248,6 +248,8 @@ pub struct Machine {
     decayed: Vec<Damage>,
     /// The damaged files in the machine's log directories.
     decayed_files: Vec<PathBuf>,
+    /// Those of them that the damage has removed.
+    removed_files: Vec<PathBuf>,
     /// The damage to the metadata directory since the last start.
     metadata_damage: Option<MetadataDamage>,
     peaks: resources::Peaks,
@@ -280,6 +282,7 @@ impl Machine {
             shutdown_downtime: None,
             decayed: Vec::new(),
             decayed_files: Vec::new(),
+            removed_files: Vec::new(),
             metadata_damage: None,
             peaks: resources::Peaks::default(),
             replies: Vec::new(),

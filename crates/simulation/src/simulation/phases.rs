@@ -332,6 +332,7 @@ fn observe_at_rest<T>(machine: &mut Machine, see: impl FnOnce(&Observation<'_>) 
     let files = machine.disk().files().into_iter().map(|(path, _)| path);
     let nameless = machine.strays_without_topic_id();
     let files = files.filter(|path| !nameless.iter().any(|stray| path.starts_with(stray)));
+    let files = files.filter(|path| !machine.is_index_of_lost_segment(path));
     let files = &files.filter(|path| !machine.may_be_stray(path)).collect();
     let process = machine.process()?;
     let (parked, in_flight) = (process.parked(), process.in_flight());
