@@ -163,7 +163,11 @@ fn changes(
     // Name the topic's other partitions too. The group would take them for added ones, and start them at offset 0.
     let topics: BTreeSet<String> = starts.keys().map(|key| key.topic.clone()).collect();
     unstarted.retain(|key| topics.contains(&key.topic));
-    starts.extend(unstarted.into_iter().map(|key| (key, -1)));
+    for key in unstarted {
+        // Kafka reports no start offset before a partition's first record, also if the group waits for it.
+        let start = if end_of(ends, &key) == Some(0) { 0 } else { -1 };
+        starts.insert(key, start);
+    }
     (compared, starts)
 }
 
@@ -245,6 +249,9 @@ mod tests {
         let source = offsets(&[(0, Some(4), Some(2)), (1, None, None)]);
         let (_, starts) = changes(source.clone(), &Offsets::new(), &ends, false, false);
         assert_eq!(starts, [(key(0), 4), (key(1), -1)].into());
+        let empty: EndOffsets = [("jobs".to_owned(), vec![10, 0])].into();
+        let (_, starts) = changes(source.clone(), &Offsets::new(), &empty, false, false);
+        assert_eq!(starts, [(key(0), 4), (key(1), 0)].into());
         let copied = offsets(&[(0, Some(4), None)]);
         assert_eq!(changes(source, &copied, &ends, false, false).1, BTreeMap::new());
     }
