@@ -1,6 +1,6 @@
 //! The rounds: which foreign client, with which words, against which settings.
 //!
-//! Everything named here passes against Apache Kafka 4.3.1.
+//! Everything named here passes against Apache Kafka too.
 
 use crate::brokers::Setting;
 
