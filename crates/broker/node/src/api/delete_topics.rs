@@ -16,6 +16,7 @@ use headwater_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use headwater_protocol::wire::Str;
+use headwater_types::topics::NAME_CHARS_MAX;
 use headwater_types::{ErrorCode, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -152,6 +153,10 @@ fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Re
     if call.has_cluster_permission(Operation::Delete)
         || (may(Operation::Delete) && may(Operation::Describe))
     {
+        // No topic has such a name, and the command would copy it several times.
+        if !known && name.len() > NAME_CHARS_MAX {
+            return Err((ErrorCode::UnknownTopicOrPartition, Some(NOT_HOSTED)));
+        }
         return Ok(());
     }
     if !known && call.would_allow(Operation::Describe, Resource::Topic(name)) {
