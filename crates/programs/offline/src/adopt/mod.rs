@@ -61,7 +61,7 @@ impl Options {
     }
 }
 
-/// What a migration adds to the partitions, from the metadata of their cluster.
+/// The metadata that a migration takes along with the partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Inheritance {
     /// The rules and the id in the node's file.

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 /// The `Leader` of a change that keeps the leader.
 const SAME_LEADER: i32 = -2;
-/// What precedes the level in the `FeatureLevelRecord` of `metadata.version`: the record's version, and the name.
+/// The bytes before the level in the `FeatureLevelRecord` of `metadata.version`: the record's version, and the name.
 const VERSION_FEATURE: &[u8] = b"\x00\x11metadata.version";
 const BATCH_BYTES_MAX: usize = 1 << 30;
 

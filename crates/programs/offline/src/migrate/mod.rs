@@ -42,7 +42,7 @@ pub struct Options {
     pub without: Vec<String>,
 }
 
-/// What a migration takes along, and what it would lose.
+/// The size of a migration, and the parts that it would lose.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
     /// Whether the node has everything now.
@@ -137,7 +137,7 @@ impl Plan {
     /// Migrates, unless the report [is refused](Report::is_refused).
     ///
     /// # Errors
-    /// The node's log folder cannot be opened or closed.
+    /// The node's log directory cannot be opened or closed.
     pub fn execute(self, progress: &mut dyn Progress) -> Result<Report, Error> {
         match self.adoption {
             Some(adoption) if !self.report.is_refused() => {

@@ -7,7 +7,7 @@ use serde::Serialize;
 pub struct Problem {
     /// The name under which the operator can give it up. `None` if that is impossible.
     pub item: Option<String>,
-    /// What would be lost.
+    /// Describes the loss.
     pub message: String,
     /// Whether the operator has given it up.
     pub accepted: bool,
