@@ -60,6 +60,18 @@ async fn members_at_the_source_block_a_stop_and_the_group_then_continues_here() 
 }
 
 #[tokio::test]
+async fn a_group_that_has_not_begun_a_partition_gets_what_is_written_after_the_cut_over() {
+    let (_source, _target, pair) = start();
+    pair.mirror_topic("jobs", 3).await;
+    set_start(&pair.source, "workers", -1).await;
+    pair.source.write("jobs", 3..5).await;
+    pair.stop().await;
+    assert_eq!(start_of(&pair.target, "workers").await.unwrap(), 5);
+    pair.target.write("jobs", 5..7).await;
+    assert_eq!(work(&pair, &pair.target, 6).await.1, 5);
+}
+
+#[tokio::test]
 async fn a_share_group_that_has_fetched_locally_keeps_its_start_offset() {
     let (_source, _target, pair) = start();
     pair.mirror_topic("jobs", 3).await;

@@ -32,7 +32,7 @@ impl Entry for GroupConfig {
     }
 }
 
-fn resource(group: Arc<str>) -> ConfigResource {
+pub(super) fn resource(group: Arc<str>) -> ConfigResource {
     ConfigResource { kind: ConfigResourceKind::Group, name: group }
 }
 

@@ -9,15 +9,20 @@ use super::offsets::{
     Compared, LocalUse, Mode, SourceGroups, Verdict, check, end_of, report, report_active_group,
     report_other_type,
 };
-use super::{Pass, split_outcomes};
-use headwater_client::admin::{GroupType, PartitionKey, ShareOffset};
+use super::{Pass, group_configs, split_outcomes};
+use headwater_client::admin::{
+    ConfigResource, ConfigResourceKind, DescribeConfigs, GroupType, PartitionKey, ShareOffset,
+};
 use headwater_client::{AdminClient, AdminError, CallError, SendError};
+use headwater_metadata::config::ShareStart;
 use headwater_metadata::version::SHARE_FEATURE;
 use headwater_protocol::extension::mirror::finding;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Offsets = BTreeMap<PartitionKey, ShareOffset>;
+
+const OFFSET_RESET: &str = "share.auto.offset.reset";
 
 /// Copies or compares the start offsets in `topics`. `ends` has our high watermarks from before this call.
 pub(super) async fn run(
@@ -70,11 +75,19 @@ pub(super) async fn run(
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
         groups.remove(name);
     }
+    let latest = match mode {
+        Mode::Copy | Mode::LastCopy => starting_at_latest(pass, &groups, findings).await,
+        // The source has no offset that could differ.
+        Mode::Compare => BTreeSet::new(),
+    };
     let (none, mut updates) = (Offsets::new(), Vec::new());
-    for (name, theirs) in groups {
+    for (name, mut theirs) in groups {
         let ours = ours.get(&name).unwrap_or(&none);
-        report_repeated(&name, &theirs, ends, mode, findings);
         let (is_active, is_reverse) = (active.contains(&name), pass.mirror.settings.is_reverse());
+        if latest.contains(&name) && !is_active {
+            start_at_ends(&mut theirs, ours, ends);
+        }
+        report_repeated(&name, &theirs, ends, mode, findings);
         let (compared, starts) = changes(theirs, ours, ends, is_active, is_reverse);
         report(&name, &compared, mode, findings);
         updates.push((name, starts));
@@ -88,6 +101,48 @@ pub(super) async fn run(
         starts.retain(|key, start| confirmed.covers(key, *start) && pass.is_copying(&key.topic));
         let error = split_outcomes(pass.local.alter_share_group_offsets(&name, starts).await).1;
         check(Side::Local, "set the offsets of share groups", error, findings);
+    }
+}
+
+/// The groups that lack a start offset in some partition, and begin such a partition at its end in both clusters.
+async fn starting_at_latest(
+    pass: &Pass<'_>,
+    groups: &BTreeMap<String, Offsets>,
+    findings: &mut Findings,
+) -> BTreeSet<String> {
+    let (mut call, image) = (DescribeConfigs::default(), pass.image());
+    for (name, offsets) in groups {
+        let configs = image.configs(&group_configs::resource(name.as_str().into()));
+        let own_reset = configs.and_then(|configs| configs.get(OFFSET_RESET));
+        let is_latest_here = own_reset.is_none_or(|reset| is_latest(reset));
+        if is_latest_here && offsets.values().any(|offset| offset.start.is_none()) {
+            let group = ConfigResource { kind: ConfigResourceKind::Group, name: name.clone() };
+            call.resources.insert(group, Some(vec![OFFSET_RESET.to_owned()]));
+        }
+    }
+    let (described, error) = split_outcomes(pass.source.describe_configs(call).await);
+    check(Side::Source, "read the configs of share groups", error, findings);
+    let mut latest = BTreeSet::new();
+    for (group, entries) in described {
+        let reset = entries.iter().find(|entry| entry.name == OFFSET_RESET);
+        if reset.and_then(|entry| entry.value.as_deref()).is_some_and(is_latest) {
+            latest.insert(group.name);
+        }
+    }
+    latest
+}
+
+fn is_latest(reset: &str) -> bool {
+    ShareStart::parse(reset) == Some(ShareStart::Latest)
+}
+
+/// Gives our end to each partition that the group has begun in neither cluster. Kafka reports no start offset until the
+/// group has received a record. Without one, the group would skip what is written between the cut-over and its first fetch.
+fn start_at_ends(source: &mut Offsets, existing: &Offsets, ends: &EndOffsets) {
+    for (key, offset) in source {
+        if offset.start.is_none() && !existing.get(key).is_some_and(was_fetched) {
+            offset.start = end_of(ends, key);
+        }
     }
 }
 
@@ -163,11 +218,7 @@ fn changes(
     // Name the topic's other partitions too. The group would take them for added ones, and start them at offset 0.
     let topics: BTreeSet<String> = starts.keys().map(|key| key.topic.clone()).collect();
     unstarted.retain(|key| topics.contains(&key.topic));
-    for key in unstarted {
-        // Kafka reports no start offset before a partition's first record, also if the group waits for it.
-        let start = if end_of(ends, &key) == Some(0) { 0 } else { -1 };
-        starts.insert(key, start);
-    }
+    starts.extend(unstarted.into_iter().map(|key| (key, -1)));
     (compared, starts)
 }
 
@@ -249,11 +300,20 @@ mod tests {
         let source = offsets(&[(0, Some(4), Some(2)), (1, None, None)]);
         let (_, starts) = changes(source.clone(), &Offsets::new(), &ends, false, false);
         assert_eq!(starts, [(key(0), 4), (key(1), -1)].into());
-        let empty: EndOffsets = [("jobs".to_owned(), vec![10, 0])].into();
-        let (_, starts) = changes(source.clone(), &Offsets::new(), &empty, false, false);
-        assert_eq!(starts, [(key(0), 4), (key(1), 0)].into());
         let copied = offsets(&[(0, Some(4), None)]);
         assert_eq!(changes(source, &copied, &ends, false, false).1, BTreeMap::new());
+    }
+
+    #[test]
+    fn a_group_with_latest_follows_the_end_of_a_partition_that_it_has_not_begun() {
+        let ends: EndOffsets = [("jobs".to_owned(), vec![10, 10, 10, 0])].into();
+        let mut source = offsets(&[0, 1, 2, 3].map(|partition| (partition, None, None)));
+        let ours = offsets(&[(1, Some(7), None), (2, Some(7), Some(0))]);
+        start_at_ends(&mut source, &ours, &ends);
+        for is_reverse in [false, true] {
+            let (_, starts) = changes(source.clone(), &ours, &ends, false, is_reverse);
+            assert_eq!(starts, [(key(0), 10), (key(1), 10), (key(3), 0)].into());
+        }
     }
 
     #[test]
