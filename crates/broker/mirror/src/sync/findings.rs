@@ -140,7 +140,10 @@ impl Findings {
         let mut findings = Vec::new();
         // For each kind, the number of findings and whether an omitted one blocks the cut-over.
         let mut kinds: BTreeMap<&'static str, (usize, bool)> = BTreeMap::new();
-        for ((kind, subject, message), is_blocker) in self.0 {
+        // Choose the blockers first, so that accepted differences make room for the omitted ones.
+        let (blockers, notes): (Vec<_>, Vec<_>) =
+            self.0.into_iter().partition(|(_, is_blocker)| *is_blocker);
+        for ((kind, subject, message), is_blocker) in blockers.into_iter().chain(notes) {
             let (count, hides_blocker) = kinds.entry(kind).or_default();
             *count += 1;
             if *count <= FINDINGS_PER_KIND_MAX {
@@ -149,6 +152,9 @@ impl Findings {
                 *hides_blocker |= is_blocker;
             }
         }
+        findings.sort_by(|a, b| {
+            (a.kind, &a.subject, &a.message).cmp(&(b.kind, &b.subject, &b.message))
+        });
         for (kind, (count, is_blocker)) in kinds {
             if count > FINDINGS_PER_KIND_MAX {
                 let message =
@@ -196,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_beyond_the_limit_are_counted_and_still_block() {
+    fn notes_beyond_the_limit_are_counted_and_hide_no_blocker() {
         let mut findings = Findings::default();
         for number in 0..FINDINGS_PER_KIND_MAX + 1 {
             findings.warn(finding::CONFLICT, &format!("a{number}"), String::new());
@@ -207,6 +213,16 @@ mod tests {
         assert_eq!(findings.len(), FINDINGS_PER_KIND_MAX + 1);
         let last = findings.last().unwrap();
         assert_eq!(last.message, "There are 2 more of this kind.");
-        assert!(last.is_blocker);
+        assert!(findings.iter().any(|one| one.subject == "b" && one.is_blocker));
+    }
+
+    #[test]
+    fn a_blocker_beyond_the_limit_is_counted_and_still_blocks() {
+        let mut findings = Findings::default();
+        for number in 0..FINDINGS_PER_KIND_MAX + 1 {
+            findings.block(finding::CONFLICT, &format!("a{number}"), String::new());
+        }
+        let last = findings.finish().pop().unwrap();
+        assert_eq!((&*last.message, last.is_blocker), ("There are 1 more of this kind.", true));
     }
 }

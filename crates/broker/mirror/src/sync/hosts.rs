@@ -1,7 +1,8 @@
 //! Finds the source's ACLs whose hosts would match other clients here than they do there.
 //!
 //! Kafka before 4.4 stores a subnet and matches nobody with it, and no Kafka matches `::1`. The copy of such an ACL must
-//! not open a topic. A DENY is never weakened, because an unknown kind of broker may enforce it after all.
+//! not open a topic. An unknown kind of broker may enforce it after all, so a DENY is never weakened, and a subnet's ALLOW
+//! blocks the cut-over.
 
 use super::findings::Findings;
 use headwater_client::{AdminClient, AdminError};
@@ -24,6 +25,16 @@ pub(super) async fn source_acls(
 
 fn copy_of(acl: Acl, rules: HostRules, image: &Image, findings: &mut Findings) -> Acl {
     let is_ignored = rules.ignore(&acl);
+    if is_ignored && acl.has_cidr_host() && acl.permission() == Permission::Allow {
+        if !image.acls().contains(&acl) {
+            let text = format!(
+                "The ACL '{acl}' opens nothing here, because the source does not report that it enforces subnets. If it \
+                 does, add the ACL here. Otherwise remove it there."
+            );
+            findings.differ("", text);
+        }
+        return acl.unmatched();
+    }
     let cannot_be_created = acl.check_host().is_err() && !image.acls().contains(&acl);
     if cannot_be_created || (is_ignored && acl.permission() == Permission::Allow) {
         let copy = acl.unmatched();
@@ -58,11 +69,11 @@ mod tests {
     use headwater_security::acl::{Operation, Resource};
 
     #[test]
-    fn a_copy_opens_nothing_and_a_changed_denial_blocks_the_cut_over() {
+    fn a_copy_opens_nothing_and_a_doubtful_acl_blocks_the_cut_over() {
         for (has_subnets, denies, host, expected, blocks) in [
             (true, false, "10.0.0.0/8", "10.0.0.0/8", false),
             (true, true, "10.0.0.0/8", "10.0.0.0/8", false),
-            (false, false, "10.0.0.0/8", "unmatched:10.0.0.0_8", false),
+            (false, false, "10.0.0.0/8", "unmatched:10.0.0.0_8", true),
             (false, true, "10.0.0.0/8", "10.0.0.0/8", true),
             (true, false, "::1", "unmatched:::1", false),
             (true, true, "::1", "::1", true),
