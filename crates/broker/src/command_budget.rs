@@ -27,7 +27,7 @@ impl CommandBudget {
     }
 
     pub fn reserve(&self, command: &Command) -> Result<Charge, CommandError> {
-        let length = command.encode().len();
+        let length = command.encoded_len();
         let bytes = if length < FREE_BYTES { 0 } else { length * MEMORY_FACTOR };
         let left_bytes = if length > ORDINARY_BYTES_MAX { self.reserve_bytes } else { 0 };
         if self.account.has_room(bytes + left_bytes) {

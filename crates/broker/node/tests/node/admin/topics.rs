@@ -426,6 +426,17 @@ fn older_versions_use_the_topic_names_field() {
 }
 
 #[test]
+fn the_deletion_of_an_overlong_name_does_not_reach_the_controller() {
+    // The controller would answer TOPIC_DELETION_DISABLED.
+    let mut broker = Broker::start_with(Options {
+        settings: vec![("delete.topic.enable", "false")],
+        ..Options::default()
+    });
+    let topic = DeleteTopicState { name: Some("n".repeat(250).into()), ..Default::default() };
+    assert_eq!(delete(&mut broker, vec![topic])[0].2, ErrorCode::UnknownTopicOrPartition);
+}
+
+#[test]
 fn nothing_is_deleted_if_topic_deletion_is_disabled() {
     let mut broker = Broker::start_with(Options {
         settings: vec![("delete.topic.enable", "false")],

@@ -53,6 +53,11 @@ impl Command {
         encode(self)
     }
 
+    /// The length of [`Command::encode`]'s result.
+    pub fn encoded_len(&self) -> usize {
+        self.write().encoded_len()
+    }
+
     /// Decodes a command from its Protobuf encoding.
     ///
     /// # Errors
