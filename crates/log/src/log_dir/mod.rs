@@ -247,7 +247,8 @@ impl LogDir {
                 read_topic_id_or(&*disk, &nameless.folder, promised).unwrap_or_default();
         }
         let names = disk.list(path)?.into_iter().map(|entry| entry.name).collect();
-        if checkpoints.retain(&found, &names) {
+        // An embedded log is never removed. Even without records and without its directory, its entry keeps its start.
+        if !is_embedded && checkpoints.retain(&found, &names) {
             let files = checkpoints.to_files();
             files.write(&*disk, path)?;
             checkpoints.mark_written(files);
@@ -394,7 +395,7 @@ impl LogDir {
             let _held = self.name_locks.lock(&name);
             self.move_other_topic_aside(&identity, &dir)
                 .inspect_err(|error| self.journal.fail(error))?;
-            if self.disk.list(&dir).is_err_and(|error| error.is_not_found()) {
+            if !self.is_embedded && self.disk.list(&dir).is_err_and(|error| error.is_not_found()) {
                 self.remove_stale_checkpoint(&identity)?;
             }
             let mut state = self.state.lock();

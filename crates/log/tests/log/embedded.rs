@@ -142,6 +142,28 @@ fn a_full_log_can_be_trimmed_to_its_end() {
 }
 
 #[test]
+fn an_empty_log_keeps_its_start_if_its_directory_is_lost_or_has_another_id() {
+    for is_lost in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut log = filled(directory.path(), small());
+        log.trim(200).unwrap();
+        log.close().unwrap();
+        let records = directory.path().join("records-0");
+        if is_lost {
+            fs::remove_dir_all(records).unwrap();
+        } else {
+            let text = format!("version: 0\ntopic_id: {}", Uuid([2; 16]));
+            fs::write(records.join("partition.metadata"), text).unwrap();
+        }
+        EmbeddedLog::open(&directory).unwrap().close().unwrap();
+        let mut log = EmbeddedLog::open(&directory).unwrap();
+        assert_eq!((log.start(), log.append("next").unwrap()), (200, 200));
+        log.close().unwrap();
+        assert_eq!(offsets(&mut EmbeddedLog::open(&directory).unwrap()), [Some(200)]);
+    }
+}
+
+#[test]
 fn trimmed_records_stay_deleted_and_free_their_segments() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = filled(directory.path(), small());
