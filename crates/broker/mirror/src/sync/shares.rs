@@ -98,7 +98,14 @@ pub(super) async fn run(
     let keys = updates.iter().flat_map(|(_, starts)| starts.keys());
     let confirmed = confirm(pass, keys, findings).await;
     for (name, mut starts) in updates {
-        starts.retain(|key, start| confirmed.covers(key, *start) && pass.is_copying(&key.topic));
+        let count = starts.len();
+        starts.retain(|key, start| confirmed.covers(key, *start));
+        // The comparison would miss a start offset that the source lacks.
+        if mode == Mode::LastCopy && starts.len() < count {
+            let text = format!("The offsets of group '{name}' wait for the next fetch.");
+            findings.block(finding::WAITING, "", text);
+        }
+        starts.retain(|key, _| pass.is_copying(&key.topic));
         let error = split_outcomes(pass.local.alter_share_group_offsets(&name, starts).await).1;
         check(Side::Local, "set the offsets of share groups", error, findings);
     }
@@ -192,15 +199,20 @@ fn changes(
     let (mut compared, mut starts) = (Vec::new(), BTreeMap::new());
     let mut unstarted = Vec::new();
     for (key, offset) in source {
-        if offset.start.is_none() && existing.get(&key).is_none_or(|own| own.start.is_none()) {
-            unstarted.push(key);
+        let own = existing.get(&key);
+        if offset.start.is_none() {
+            match own.filter(|own| own.start.is_some()) {
+                None => unstarted.push(key),
+                // An earlier pass has set our end, and the group no longer has `latest`.
+                Some(own) if !is_active && !was_fetched(own) => drop(starts.insert(key, -1)),
+                Some(_) => {}
+            }
             continue;
         }
         let Some((start, end)) = offset.start.zip(end_of(ends, &key)) else { continue };
         // Kafka's start offset may stay before the last completed batch. Without lag, the group has completed all that
         // the source had when our end was read.
         let theirs = if offset.lag == Some(0) { end } else { start.min(end) };
-        let own = existing.get(&key);
         let local = match own.is_some_and(was_fetched) {
             _ if is_active => LocalUse::Now,
             true => LocalUse::Earlier,
@@ -314,6 +326,15 @@ mod tests {
             let (_, starts) = changes(source.clone(), &ours, &ends, false, is_reverse);
             assert_eq!(starts, [(key(0), 10), (key(1), 10), (key(3), 0)].into());
         }
+    }
+
+    #[test]
+    fn a_start_offset_that_the_source_lacks_is_removed_unless_the_group_has_used_it() {
+        let ends: EndOffsets = [("jobs".to_owned(), vec![10; 2])].into();
+        let source = offsets(&[(0, None, None), (1, None, None)]);
+        let ours = offsets(&[(0, Some(10), None), (1, Some(10), Some(0))]);
+        assert_eq!(changes(source.clone(), &ours, &ends, false, false).1, [(key(0), -1)].into());
+        assert_eq!(changes(source, &ours, &ends, true, false).1, BTreeMap::new());
     }
 
     #[test]
