@@ -5,6 +5,7 @@ from harness import bootstrap, case, contains, equal, eventually, main, raises, 
 from kafka import IsolationLevel, KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetSpec, TopicPartition
 from kafka import errors
 from kafka.admin import ConfigResource, ConfigResourceType
+from kafka.protocol.api_key import ApiKey
 
 
 def producer(**options):
@@ -283,9 +284,9 @@ def admin_describes_everything_else():
     assert name in str(one.describe_topic_partitions([name]))
     one.describe_producers([TopicPartition(name, 0)])
     assert "metadata.version" in str(one.describe_features())
-    assert one.get_broker_version_data(cluster["brokers"][0]["broker_id"])
-    # It raises an error if the broker offers a key that kafka-python does not know.
-    assert one.api_versions()
+    offered = one.get_broker_version_data(cluster["brokers"][0]["broker_id"]).api_versions
+    # `api_versions()` raises an error for a key that kafka-python does not know, also on Kafka 4.4. Offer only Kafka's.
+    assert offered and set(offered) - set(ApiKey) <= {93, 94}, offered
     one.list_config_resources()
     one.close()
 
