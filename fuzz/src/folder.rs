@@ -357,7 +357,7 @@ fn fill(log: &mut Log, turn: i32) {
         |id, base_sequence| Some(ProducerStamp { id, epoch: ProducerEpoch(0), base_sequence });
     let marker = EndTransactionMarker { commit: turn % 2 == 1, coordinator_epoch: 0 };
     let client = AppendOptions::default();
-    let coordinator = AppendOptions { origin: Origin::Coordinator };
+    let coordinator = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
     let batches = [
         (batch(BatchOptions::default(), 5), client),
         (

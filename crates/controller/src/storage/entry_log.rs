@@ -102,7 +102,7 @@ impl EntryLog {
             let (run, later) = rest.split_at_checked(same_term).unwrap_or((rest, &[]));
             let batches = run.iter().map(|entry| batch::encode(entry, now_ms));
             let batches = batches.collect::<Result<_, _>>()?;
-            let options = AppendOptions { origin: Origin::Coordinator };
+            let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
             let appended = self.log.append_as_leader(batches, epoch(head.term), now_ms, options)?;
             if appended.first != head.offset() {
                 return Err(StorageError::Misplaced {

@@ -99,7 +99,8 @@ impl Log {
             return Err(invalid("Compressed outer record has more than one batch"));
         }
         let (config, partition) = (&*self.config, &*self.identity);
-        let rules = LogValidator { config, now_ms, partition };
+        let after_max_ms = config.timestamp_after_max_ms.saturating_add(options.clock_behind_ms);
+        let rules = LogValidator { config, now_ms, after_max_ms, partition };
         batches.into_iter().map(|batch| rules.check(batch, options.origin)).collect()
     }
 }
@@ -108,6 +109,8 @@ impl Log {
 struct LogValidator<'a> {
     config: &'a LogConfig,
     now_ms: i64,
+    /// How far a record's timestamp may be after `now_ms`.
+    after_max_ms: i64,
     partition: &'a LogIdentity,
 }
 
@@ -316,14 +319,14 @@ impl LogValidator<'_> {
         config.timestamp_type == TimestampType::CreateTime
             && timestamp != NO_TIMESTAMP
             && (age_ms > config.timestamp_before_max_ms
-                || age_ms.saturating_neg() > config.timestamp_after_max_ms)
+                || age_ms.saturating_neg() > self.after_max_ms)
     }
 
     /// The earliest and the latest timestamp that a record may have.
     fn allowed_times(&self) -> (i64, i64) {
         (
             self.now_ms.saturating_sub(self.config.timestamp_before_max_ms),
-            self.now_ms.saturating_add(self.config.timestamp_after_max_ms),
+            self.now_ms.saturating_add(self.after_max_ms),
         )
     }
 

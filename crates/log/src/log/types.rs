@@ -98,6 +98,8 @@ pub enum Origin {
 pub struct AppendOptions {
     /// The source of the append.
     pub origin: Origin,
+    /// How far the caller's clock may be behind. A record's timestamp may be this much further in the future.
+    pub clock_behind_ms: i64,
 }
 
 /// The result of an append: the offsets of the new batches, or of the original ones in the case of a duplicate.

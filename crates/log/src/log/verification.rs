@@ -95,7 +95,7 @@ impl Log {
             .marker
             .to_batch(end.producer, end.epoch, now_ms)
             .map_err(|error| AppendError::Corrupt { problem: error.to_string() })?;
-        let options = AppendOptions { origin: Origin::Coordinator };
+        let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
         let appended = self.append_as_leader(vec![batch], epoch, now_ms, options)?;
         if !end.raises_epoch {
             self.producers.set_last_marker_offset(end.producer.0, appended.last.0);

@@ -354,7 +354,7 @@ impl World {
             vec![spec.valid()],
             LeaderEpoch(self.epoch),
             self.now_ms,
-            AppendOptions { origin },
+            AppendOptions { origin, ..AppendOptions::default() },
         );
         match appended {
             Ok(appended) => {

@@ -215,6 +215,11 @@ fn records_with_an_invalid_timestamp_are_reported() {
     );
     assert_eq!(error.record_problems().len(), 1);
     assert_eq!(error.record_problems()[0].index, 1);
+    for (clock_behind_ms, is_accepted) in [(3_999, false), (4_000, true)] {
+        let options = AppendOptions { clock_behind_ms, ..AppendOptions::default() };
+        let appended = log.append_as_leader(vec![spec.valid()], LeaderEpoch(0), T0, options);
+        assert_eq!(appended.is_ok(), is_accepted);
+    }
 }
 
 #[test]

@@ -32,7 +32,13 @@ fn stamped_by(producer: i64, timestamp: i64) -> Spec {
 fn write(log: &mut Log, spec: &Spec, now_ms: i64) -> Appended {
     let epoch = log.latest_epoch().unwrap_or(LeaderEpoch(0));
     let origin = if spec.marker.is_some() { Origin::Coordinator } else { Origin::Client };
-    log.append_as_leader(vec![spec.valid()], epoch, now_ms, AppendOptions { origin }).unwrap()
+    log.append_as_leader(
+        vec![spec.valid()],
+        epoch,
+        now_ms,
+        AppendOptions { origin, ..AppendOptions::default() },
+    )
+    .unwrap()
 }
 
 fn start_after_retention(log: &mut Log, now_ms: i64) -> i64 {

@@ -184,7 +184,7 @@ pub fn new_log(config: LogConfig) -> (MemoryDisk, Log) {
 
 pub fn append(log: &mut Log, spec: &Spec) -> Result<Appended, AppendError> {
     let origin = if spec.marker.is_some() { Origin::Coordinator } else { Origin::Client };
-    let options = AppendOptions { origin };
+    let options = AppendOptions { origin, ..AppendOptions::default() };
     log.append_as_leader(vec![spec.valid()], LeaderEpoch(0), T0, options)
 }
 

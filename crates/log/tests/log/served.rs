@@ -51,7 +51,7 @@ fn new_fixture(config: LogConfig, count: i32) -> Fixture {
         };
         let epoch = n * 3 / count;
         let origin = if spec.marker.is_some() { Origin::Coordinator } else { Origin::Client };
-        let options = AppendOptions { origin };
+        let options = AppendOptions { origin, ..AppendOptions::default() };
         let appended =
             log.append_as_leader(vec![spec.valid()], LeaderEpoch(epoch), T0, options).unwrap();
         if appended.rolled {

@@ -267,7 +267,7 @@ fn abort_transactions(log: &mut Log) -> Result<(), Cause> {
         let coordinator_epoch = open.coordinator_epoch.max(0);
         let marker = EndTransactionMarker { commit: false, coordinator_epoch };
         let batch = marker.to_batch(open.producer, open.epoch, now_ms())?;
-        let options = AppendOptions { origin: Origin::Coordinator };
+        let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
         log.append_as_leader(vec![batch], epoch, now_ms(), options)?;
     }
     Ok(())

@@ -38,6 +38,8 @@ const NOT_FOLLOWING: i64 = i64::MIN;
 pub struct SteadyClock {
     /// The system's wall time minus its monotonic time, while the steady time follows it. Otherwise [`NOT_FOLLOWING`].
     followed_offset_ms: AtomicI64,
+    /// A copy of [`Timekeeper::behind_ms`], because each append reads it.
+    behind_ms: AtomicI64,
     state: Mutex<Option<State>>,
     /// The number of the last save. It is locked during a save, so that an older time never replaces a newer one.
     save_number: Mutex<u64>,
@@ -66,6 +68,7 @@ impl Default for SteadyClock {
     fn default() -> Self {
         Self {
             followed_offset_ms: AtomicI64::new(NOT_FOLLOWING),
+            behind_ms: AtomicI64::new(0),
             state: Mutex::default(),
             save_number: Mutex::default(),
         }
@@ -103,6 +106,11 @@ impl SteadyClock {
             Some(state) => state.keeper.expiry_ms(now, period_ms),
             None => now.wall_ms,
         }
+    }
+
+    /// How far the steady time may be behind the true time, because no majority of the brokers' clocks agrees.
+    pub(crate) fn behind_ms(&self) -> i64 {
+        self.behind_ms.load(Ordering::Relaxed)
     }
 
     /// Whether the broker has compared its clock since its start, or has found no other to compare it with.
@@ -189,13 +197,14 @@ impl SteadyClock {
         });
     }
 
-    /// Every change of the state goes through this function, because `read` depends on its copy of the offset.
+    /// Every change of the state goes through this function, because `read` and `behind_ms` depend on their copies.
     fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Option<T> {
         let mut state = self.state.lock();
         let state = state.as_mut()?;
         let outcome = change(state);
         let followed_ms = state.keeper.followed_offset_ms().unwrap_or(NOT_FOLLOWING);
         self.followed_offset_ms.store(followed_ms, Ordering::Relaxed);
+        self.behind_ms.store(state.keeper.behind_ms(), Ordering::Relaxed);
         Some(outcome)
     }
 }

@@ -77,6 +77,8 @@ pub(super) struct Timekeeper {
     gaps: Gaps,
     /// Without a majority, the lowest steady offset of another broker, if it is behind. That broker stamps by it.
     lagging_offset_ms: Option<i64>,
+    /// Without a majority, the highest steady offset of another broker. That one may be the right one.
+    leading_offset_ms: Option<i64>,
     /// The time in the file. The steady time never steps below it, so the next start finds a large enough gap.
     saved_ms: i64,
     /// An offset to step back to, once the file allows it.
@@ -100,6 +102,7 @@ impl Timekeeper {
             silent_since_ms: system.monotonic_ms,
             gaps: Gaps::restore(&gaps, steady.wall_ms.abs_diff(time_ms), system.monotonic_ms),
             lagging_offset_ms: None,
+            leading_offset_ms: None,
             saved_ms: time_ms,
             wanted_offset_ms: None,
             stepped: None,
@@ -172,6 +175,10 @@ impl Timekeeper {
             }
         };
         self.standing = standing;
+        self.leading_offset_ms = match standing {
+            Standing::Split(Some(_)) => round.clocks.iter().map(|peer| peer.steady_offset_ms).max(),
+            _ => None,
+        };
         self.step_to(target_ms, now_ms);
         if self.awaits_save() {
             // The steady time is still ahead of the others' stamps.
@@ -189,6 +196,13 @@ impl Timekeeper {
             }
             _ => self.set_lagging(None, now_ms),
         }
+    }
+
+    /// How far the steady time may be behind. Clients' timestamps get this allowance. A step forward would accept them
+    /// too, but would expire records early if this broker's time is the right one.
+    pub fn behind_ms(&self) -> i64 {
+        let leading_ms = self.leading_offset_ms.unwrap_or(self.steady_offset_ms);
+        leading_ms.saturating_sub(self.steady_offset_ms).max(0)
     }
 
     pub fn has_compared(&self) -> bool {
@@ -279,6 +293,7 @@ impl Timekeeper {
 
     fn follow_system(&mut self, now_ms: u64) {
         (self.standing, self.has_compared) = (Standing::Alone, true);
+        self.leading_offset_ms = None;
         let back_ms = self.steady_offset_ms.saturating_sub(self.system_offset_ms);
         let undone_ms = self.gaps.total_ms(REPORTED_FOR_MS, now_ms).saturating_add(JUMP_MS);
         if back_ms > signed(undone_ms) && now_ms.saturating_sub(self.jumped_ms) < PATIENCE_MS {

@@ -4,7 +4,7 @@ use super::phase::OpenLog;
 use super::{LOG_DIR_FAILED, Partition, PartitionError, State, check_epoch, leading};
 use crate::outbox::Outbox;
 use crate::replication::replica_session::Urgency;
-use headwater_log::{AppendError, AppendOptions, Appended, Log};
+use headwater_log::{AppendError, AppendOptions, Appended, Log, Origin};
 use headwater_metadata::config::Mirroring;
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{Durability, Leader};
@@ -77,9 +77,9 @@ impl Partition {
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
         let has_sequences = batches.iter().any(|batch| batch.header().producer_id.0 >= 0);
         let source = Source::Client { has_sequences };
-        let write = |log: &mut Log, epoch| {
-            log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
-        };
+        let options = self.append_options(Origin::Client);
+        let write =
+            |log: &mut Log, epoch| log.append_as_leader(batches, epoch, now.wall_ms, options);
         let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
         let appended = self.append_locked(state, append, write, now, out);
         state.counters.count_produce(bytes, &appended);
@@ -89,6 +89,10 @@ impl Partition {
                 .leader()
                 .is_some_and(|leader| self.acknowledges_early(leader)),
         })
+    }
+
+    pub(super) fn append_options(&self, origin: Origin) -> AppendOptions {
+        AppendOptions { origin, clock_behind_ms: self.broker.clock.behind_ms() }
     }
 
     /// Runs `write` on the log, if this broker may append to it.

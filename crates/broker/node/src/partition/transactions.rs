@@ -45,6 +45,7 @@ impl TransactionalBatch {
         log: &mut Log,
         epoch: LeaderEpoch,
         now: Now,
+        options: AppendOptions,
     ) -> Result<Appended, AppendError> {
         let header = self.batch.header();
         if let Some(guard) = self.guard {
@@ -58,12 +59,7 @@ impl TransactionalBatch {
                 last_sequence: -1,
             });
         }
-        log.append_as_leader(
-            vec![self.batch],
-            epoch,
-            now.wall_ms,
-            AppendOptions { origin: self.origin },
-        )
+        log.append_as_leader(vec![self.batch], epoch, now.wall_ms, options)
     }
 }
 
@@ -109,7 +105,8 @@ impl Partition {
         }
         let bytes = batch.batch.size_bytes();
         let source = Source::Client { has_sequences: batch.origin == Origin::Client };
-        let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
+        let options = self.append_options(batch.origin);
+        let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now, options);
         let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
         let appended = self.append_locked(state, append, write, now, out);
         state.counters.count_produce(bytes, &appended);

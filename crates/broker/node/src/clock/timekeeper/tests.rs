@@ -207,6 +207,15 @@ fn without_a_majority_a_broker_that_is_behind_takes_the_time_that_the_others_kee
 }
 
 #[test]
+fn the_earliest_of_three_different_clocks_keeps_its_time_and_allows_for_the_others() {
+    let mut broker = Broker::new(0);
+    broker.hears(&[DAY_MS, MONTH_MS]);
+    assert_eq!((broker.steady_error_ms(), broker.keeper.behind_ms()), (0, MONTH_MS));
+    broker.hears(&[0, MONTH_MS]);
+    assert_eq!((broker.steady_error_ms(), broker.keeper.behind_ms()), (0, 0));
+}
+
+#[test]
 fn a_jump_of_all_clocks_is_followed_and_adds_no_age() {
     let mut broker = Broker::in_cluster();
     let stamp_ms = broker.stamp();
