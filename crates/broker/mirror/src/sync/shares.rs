@@ -75,20 +75,24 @@ pub(super) async fn run(
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
         groups.remove(name);
     }
-    let latest = match mode {
-        Mode::Copy | Mode::LastCopy => starting_at_latest(pass, &groups, findings).await,
+    let resets = match mode {
+        Mode::Copy | Mode::LastCopy => read_resets(pass, &groups, findings).await,
         // The source has no offset that could differ.
-        Mode::Compare => BTreeSet::new(),
+        Mode::Compare => BTreeMap::new(),
     };
     let (none, mut updates) = (Offsets::new(), Vec::new());
     for (name, mut theirs) in groups {
         let ours = ours.get(&name).unwrap_or(&none);
         let (is_active, is_reverse) = (active.contains(&name), pass.mirror.settings.is_reverse());
-        if latest.contains(&name) && !is_active {
-            start_at_ends(&mut theirs, ours, ends);
+        let mut removals = BTreeMap::new();
+        match resets.get(&name) {
+            Some(ShareStart::Latest) if !is_active => start_at_ends(&mut theirs, ours, ends),
+            Some(_) if !is_active => removals = removals_of_unused_starts(&theirs, ours),
+            Some(_) | None => {}
         }
         report_repeated(&name, &theirs, ends, mode, findings);
-        let (compared, starts) = changes(theirs, ours, ends, is_active, is_reverse);
+        let (compared, mut starts) = changes(theirs, ours, ends, is_active, is_reverse);
+        starts.append(&mut removals);
         report(&name, &compared, mode, findings);
         updates.push((name, starts));
     }
@@ -111,36 +115,38 @@ pub(super) async fn run(
     }
 }
 
-/// The groups that lack a start offset in some partition, and begin such a partition at its end in both clusters.
-async fn starting_at_latest(
+/// The value of `share.auto.offset.reset` of each group that lacks a start offset in some partition. It is `latest` only
+/// if both clusters say so. A group is omitted if the source's value cannot be read.
+async fn read_resets(
     pass: &Pass<'_>,
     groups: &BTreeMap<String, Offsets>,
     findings: &mut Findings,
-) -> BTreeSet<String> {
-    let (mut call, image) = (DescribeConfigs::default(), pass.image());
+) -> BTreeMap<String, ShareStart> {
+    let (mut resets, mut call, image) = (BTreeMap::new(), DescribeConfigs::default(), pass.image());
     for (name, offsets) in groups {
+        if offsets.values().all(|offset| offset.start.is_some()) {
+            continue;
+        }
         let configs = image.configs(&group_configs::resource(name.as_str().into()));
-        let own_reset = configs.and_then(|configs| configs.get(OFFSET_RESET));
-        let is_latest_here = own_reset.is_none_or(|reset| is_latest(reset));
-        if is_latest_here && offsets.values().any(|offset| offset.start.is_none()) {
-            let group = ConfigResource { kind: ConfigResourceKind::Group, name: name.clone() };
-            call.resources.insert(group, Some(vec![OFFSET_RESET.to_owned()]));
+        match configs.and_then(|configs| ShareStart::parse(configs.get(OFFSET_RESET)?)) {
+            None | Some(ShareStart::Latest) => {
+                let group = ConfigResource { kind: ConfigResourceKind::Group, name: name.clone() };
+                call.resources.insert(group, Some(vec![OFFSET_RESET.to_owned()]));
+            }
+            Some(own) => {
+                resets.insert(name.clone(), own);
+            }
         }
     }
     let (described, error) = split_outcomes(pass.source.describe_configs(call).await);
     check(Side::Source, "read the configs of share groups", error, findings);
-    let mut latest = BTreeSet::new();
     for (group, entries) in described {
-        let reset = entries.iter().find(|entry| entry.name == OFFSET_RESET);
-        if reset.and_then(|entry| entry.value.as_deref()).is_some_and(is_latest) {
-            latest.insert(group.name);
+        let entry = entries.iter().find(|entry| entry.name == OFFSET_RESET);
+        if let Some(reset) = entry.and_then(|entry| ShareStart::parse(entry.value.as_deref()?)) {
+            resets.insert(group.name, reset);
         }
     }
-    latest
-}
-
-fn is_latest(reset: &str) -> bool {
-    ShareStart::parse(reset) == Some(ShareStart::Latest)
+    resets
 }
 
 /// Gives our end to each partition that the group has begun in neither cluster. Kafka reports no start offset until the
@@ -151,6 +157,18 @@ fn start_at_ends(source: &mut Offsets, existing: &Offsets, ends: &EndOffsets) {
             offset.start = end_of(ends, key);
         }
     }
+}
+
+/// Undoes [`start_at_ends`] for a group that no longer has `latest`. The start offset -1 stands for none.
+fn removals_of_unused_starts(source: &Offsets, existing: &Offsets) -> BTreeMap<PartitionKey, i64> {
+    let mut removals = BTreeMap::new();
+    for (key, own) in existing {
+        let is_unstarted_at_source = source.get(key).is_some_and(|offset| offset.start.is_none());
+        if is_unstarted_at_source && own.start.is_some() && !was_fetched(own) {
+            removals.insert(key.clone(), -1);
+        }
+    }
+    removals
 }
 
 /// Blocks the cut-over if a group would get completed records again. No request reveals which ones they are.
@@ -200,13 +218,8 @@ fn changes(
     let mut unstarted = Vec::new();
     for (key, offset) in source {
         let own = existing.get(&key);
-        if offset.start.is_none() {
-            match own.filter(|own| own.start.is_some()) {
-                None => unstarted.push(key),
-                // An earlier pass has set our end, and the group no longer has `latest`.
-                Some(own) if !is_active && !was_fetched(own) => drop(starts.insert(key, -1)),
-                Some(_) => {}
-            }
+        if offset.start.is_none() && own.is_none_or(|own| own.start.is_none()) {
+            unstarted.push(key);
             continue;
         }
         let Some((start, end)) = offset.start.zip(end_of(ends, &key)) else { continue };
@@ -330,11 +343,9 @@ mod tests {
 
     #[test]
     fn a_start_offset_that_the_source_lacks_is_removed_unless_the_group_has_used_it() {
-        let ends: EndOffsets = [("jobs".to_owned(), vec![10; 2])].into();
         let source = offsets(&[(0, None, None), (1, None, None)]);
         let ours = offsets(&[(0, Some(10), None), (1, Some(10), Some(0))]);
-        assert_eq!(changes(source.clone(), &ours, &ends, false, false).1, [(key(0), -1)].into());
-        assert_eq!(changes(source, &ours, &ends, true, false).1, BTreeMap::new());
+        assert_eq!(removals_of_unused_starts(&source, &ours), [(key(0), -1)].into());
     }
 
     #[test]
