@@ -115,13 +115,15 @@ const CONNECT: &[&str] = &classes(
 const MIRROR: &[&str] =
     &classes("mirror", "IdentityReplicationIntegrationTest,MirrorConnectorsIntegrationBaseTest");
 
-const CLIENTS: &[&str] = &classes(
+/// One test stops three brokers, so it runs in [`CLIENTS_REPLICATED`].
+const CLIENTS: &[&str] = &arguments(
     "clients",
     "ConcurrentListOffsetsRequestTest,ConsumerTopicCreationTest,PlaintextConsumerAssignTest,\
      PlaintextConsumerCallbackTest,PlaintextConsumerCloseTest,PlaintextConsumerCommitTest,\
      PlaintextConsumerFetchTest,PlaintextConsumerPollTest,PlaintextConsumerSubscriptionTest,\
      ProducerCompressionTest,DynamicGroupConfigIntegrationTest,AdminFenceProducersTest,ProducerIdExpirationTest,\
      ProducerIntegrationTest,TransactionsExpirationTest,TransactionsWithMaxInFlightOneTest",
+    concat!(skipped!(), "|testCommitAsyncFailsWhenCoordinatorUnavailableDuringClose"),
 );
 
 const TOOLS: &[&str] = &classes(
@@ -135,7 +137,8 @@ const TOOLS: &[&str] = &classes(
 /// These classes ask for three brokers.
 const CLIENTS_REPLICATED: &[&str] = &classes(
     "clients",
-    "PlaintextConsumerAssignTest,PlaintextConsumerFetchTest,PlaintextConsumerCallbackTest",
+    "PlaintextConsumerAssignTest,PlaintextConsumerFetchTest,PlaintextConsumerCallbackTest,\
+     PlaintextConsumerCommitTest#testCommitAsyncFailsWhenCoordinatorUnavailableDuringClose",
 );
 
 /// One test reads three of six records and expects all keys among them. That holds only if one fetch brings all six.
