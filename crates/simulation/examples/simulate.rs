@@ -195,8 +195,9 @@ fn plan_of(seed: u64, machines: usize, options: &Options) -> io::Result<Plan> {
     let draw = if options.shares { Plan::draw_for_share_group } else { Plan::draw_with_machines };
     let plan = draw(seed, machines)
         .and_then(|plan| if options.balancer { plan.with_balancer() } else { Ok(plan) })
-        .map_err(|error| io::Error::other(format!("seed {seed}: {error}")))?;
-    let plan = if options.long { plan.long() } else { plan }.shortened(options.part);
+        .and_then(|plan| if options.long { plan.long() } else { Ok(plan) })
+        .map_err(|error| io::Error::other(format!("seed {seed}: {error}")))?
+        .shortened(options.part);
     let mut plan = if options.calm { plan.calm() } else { plan };
     plan.faults.retain(|fault| options.without.split(',').all(|kind| kind != kind_of(fault)));
     Ok(plan)

@@ -89,6 +89,19 @@ impl Plan {
         Layers::at_start(&self.machines.first()?.config.server).set_text(name)
     }
 
+    /// Adds these settings to every broker's.
+    fn with_settings(mut self, settings: &[(&str, &str)]) -> Result<Self, ServerConfigError> {
+        for machine in &mut self.machines {
+            let given =
+                machine.config.server.given().iter().map(|(name, value)| (&**name, &**value));
+            let all = given
+                .chain(settings.iter().copied())
+                .fold(ServerConfig::embedded(), |all, (name, value)| all.set(name, value));
+            machine.config.server = Arc::new(all.build()?);
+        }
+        Ok(self)
+    }
+
     /// Whether records must be fsynced before they are committed, in topics that do not override `durability`.
     pub(crate) fn syncs_by_default(&self) -> bool {
         !self.setting("durability").is_some_and(is_replicated)

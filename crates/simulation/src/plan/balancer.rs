@@ -2,8 +2,7 @@
 
 use super::Plan;
 use crate::random::Random;
-use headwater_metadata::config::{ServerConfig, ServerConfigError};
-use std::sync::Arc;
+use headwater_metadata::config::ServerConfigError;
 
 /// The values from which a seed chooses.
 const SETTINGS: [(&str, &[&str]); 5] = [
@@ -19,18 +18,10 @@ impl Plan {
     ///
     /// # Errors
     /// A broker's configuration is refused, which is a bug.
-    pub fn with_balancer(mut self) -> Result<Self, ServerConfigError> {
+    pub fn with_balancer(self) -> Result<Self, ServerConfigError> {
         let mut random = Random::named(self.seed, "balancer");
         let drawn =
             SETTINGS.map(|(name, values)| (name, random.pick(values).copied().unwrap_or_default()));
-        for machine in &mut self.machines {
-            let given =
-                machine.config.server.given().iter().map(|(name, value)| (&**name, &**value));
-            let settings = given
-                .chain(drawn)
-                .fold(ServerConfig::embedded(), |all, (name, value)| all.set(name, value));
-            machine.config.server = Arc::new(settings.build()?);
-        }
-        Ok(self)
+        self.with_settings(&drawn)
     }
 }

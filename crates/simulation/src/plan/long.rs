@@ -7,6 +7,7 @@ use super::{FAULTS_START, Plan, draw_faults, hazard_of};
 use crate::agenda::SECOND;
 use crate::faults::{Fault, FaultKind};
 use crate::random::Random;
+use headwater_metadata::config::ServerConfigError;
 
 /// The number of ordinary fault phases in a long run. Each has a different mix of faults.
 const FAULT_PHASES: u64 = 10;
@@ -15,8 +16,10 @@ const SLOWDOWN: u64 = 10;
 
 impl Plan {
     /// Makes the run ten times as long, with the same machines and fault rate but a lighter load.
-    #[must_use]
-    pub fn long(mut self) -> Self {
+    ///
+    /// # Errors
+    /// A broker's configuration is refused, which is a bug.
+    pub fn long(mut self) -> Result<Self, ServerConfigError> {
         let mut random = Random::named(self.seed, "long");
         let length = self.heals_at;
         for chapter in 1..FAULT_PHASES {
@@ -30,7 +33,7 @@ impl Plan {
         self.heals_at = FAULT_PHASES * length;
         self.reduce_load(&mut random);
         self.fail_more_syncs(&mut random);
-        self
+        self.with_settings_for_wrong_clocks()
     }
 
     /// Makes each planned sync failure trigger after fewer syncs, and adds one more such failure. Under a light load
@@ -76,7 +79,7 @@ mod tests {
     fn a_long_run_has_faults_in_order_until_its_end() {
         for seed in 0..20 {
             let short = Plan::draw_with_machines(seed, 3).unwrap();
-            let long = short.clone().long();
+            let long = short.clone().long().unwrap();
             assert!(long.faults.len() > 3 * short.faults.len(), "{seed}");
             assert!(long.faults.is_sorted_by_key(|fault| fault.at));
             let last = long.faults.last().unwrap().at;

@@ -7,6 +7,8 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::faults::{Fault, FaultKind};
 use crate::oracle::TopicKind;
 use crate::random::Random;
+use headwater_metadata::config::ServerConfigError;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The share of runs, per mille, in which records expire. In the others, the broker's retention is a week.
@@ -18,7 +20,10 @@ const WRONG_CLOCK_PER_MILLE: u64 = 500;
 
 const RETENTION: &str = "log.retention.ms";
 const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
+const TIMESTAMP_AFTER_MAX: &str = "log.message.timestamp.after.max.ms";
 
+/// With the default of [`TIMESTAMP_AFTER_MAX`], a clock that is this far behind accepts all of the clients' timestamps.
+const HARMLESS_LAG_MS: i64 = 30 * 60_000;
 const DAY_MS: u64 = 86_400_000;
 /// The ranges of a jump's size, in ms: around a short retention, around a producer's expiry, and beyond a week.
 const JUMPS_MS: [(u64, u64); 4] = [
@@ -31,7 +36,7 @@ const JUMPS_MS: [(u64, u64); 4] = [
 /// The brokers' settings for a run with [`wrong_clock`].
 pub(super) fn clock_settings(machines: usize) -> Vec<(String, String)> {
     // A single broker has only its system clock to judge timestamps by. If that is behind, all are in the future.
-    let any_timestamp = ("log.message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string());
+    let any_timestamp = (TIMESTAMP_AFTER_MAX.to_owned(), i64::MAX.to_string());
     if machines == 1 { vec![any_timestamp] } else { Vec::new() }
 }
 
@@ -88,6 +93,24 @@ impl Plan {
     /// Whether idle producers expire during the run.
     pub(crate) fn expires_producers(&self) -> bool {
         self.setting(PRODUCER_EXPIRATION).is_some()
+    }
+
+    /// Lets the brokers accept any timestamp if several clocks are far behind at once, because a broker may then reach no
+    /// clock that is right. Records must still not expire early.
+    pub(super) fn with_settings_for_wrong_clocks(self) -> Result<Self, ServerConfigError> {
+        let mut behind = BTreeSet::new();
+        for fault in &self.faults {
+            let FaultKind::Clock { offset_ms } = fault.kind else { continue };
+            if offset_ms < -HARMLESS_LAG_MS {
+                behind.insert(fault.machine);
+            } else {
+                behind.remove(&fault.machine);
+            }
+            if behind.len() > 1 {
+                return self.with_settings(&[(TIMESTAMP_AFTER_MAX, &i64::MAX.to_string())]);
+            }
+        }
+        Ok(self)
     }
 
     /// Fits the topics and the clients to [`settings`].
