@@ -7,10 +7,13 @@
 use super::rounds::{BASE, Program, Round};
 
 /// Tests that need a Java plug-in or an object inside the broker, SASL, or a feature level that the suite does not set.
+/// The last two are tests of 4.3 that fail with Kafka Streams 4.4, also on Apache Kafka.
 macro_rules! skipped {
     () => {
         "shouldPush(GlobalThread)?MetricsToBroker|testDynamicProducerIdExpirationMs|\
-         testTasksFailOnInabilityToFence|AfterProducerIdExpiresWithTV1"
+         testTasksFailOnInabilityToFence|AfterProducerIdExpiresWithTV1|\
+         verifyStore.*storeToTest=ROCKS_KV, kind=PAPI, groupProtocol|\
+         PromotedToActiveTaskAndNotRestore.*useNewProtocol=true"
     };
 }
 
@@ -126,12 +129,15 @@ const CLIENTS: &[&str] = &arguments(
     concat!(skipped!(), "|testCommitAsyncFailsWhenCoordinatorUnavailableDuringClose"),
 );
 
-const TOOLS: &[&str] = &classes(
+/// The one test of all forms of `kafka-streams-groups --describe` is skipped. It ends with `--topology`, which needs a Java
+/// plug-in in the broker.
+const TOOLS: &[&str] = &arguments(
     "tools",
     "DeleteConsumerGroupsTest,DeleteRecordsCommandTest,ListConsumerGroupTest,LogDirsCommandTest,\
      ResetIntegrationTest,DeleteOffsetsConsumerGroupCommandIntegrationTest,TransactionsCommandTest,\
      DeleteStreamsGroupOffsetTest,DescribeStreamsGroupTest,ListStreamsGroupTest,ResetStreamsGroupOffsetTest,\
      StreamsGroupCommandTest",
+    concat!(skipped!(), r"|testDescribeStreamsGroups\(ClusterInstance"),
 );
 
 /// These classes ask for three brokers.
@@ -157,12 +163,14 @@ macro_rules! share_replicated {
     };
 }
 
-/// The four tests that run in neither round read the meter of renewals inside Java's broker.
+/// Of the tests that run in neither round, four read the meter of renewals inside Java's broker. Three tests of 4.3 expect
+/// another exception after a restart than the client of 4.4 throws.
 const SHARE: &[&str] = &share(
     "ShareConsumerTest",
     concat!(
         "testRenewAcknowledgementOnPoll|testRenewAcknowledgementOnCommitSync|\
-         testRenewAcknowledgementInvalidStateRecord|testRenewAcknowledgementNoResultInPoll|",
+         testRenewAcknowledgementInvalidStateRecord|testRenewAcknowledgementNoResultInPoll|\
+         testLeaderRestartWithoutLeadershipChange|",
         share_replicated!()
     ),
     "8",
