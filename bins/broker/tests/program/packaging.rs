@@ -92,7 +92,7 @@ fn a_mounted_file_is_not_overruled_by_the_image() {
     std::fs::write(&file, "listeners=SSL://:9093\nssl.client.auth=required\n").unwrap();
     let output = check_in_image(folder.path(), &file_variable, &[]);
     assert_eq!(output.status.code(), Some(2), "{}", stdout(&output));
-    assert!(stderr(&output).contains("ssl.keystore"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("set ssl.truststore.location"), "{}", stderr(&output));
 
     std::fs::write(
         &file,

@@ -16,7 +16,7 @@ headwater_settings::table! {
     CLIENT_AUTH = text("ssl.client.auth");
     KEY_STORE = text("ssl.keystore.location");
     TRUST_STORE = text("ssl.truststore.location");
-    TRUSTED = text("ssl.truststore.certificates");
+    _ = text("ssl.truststore.certificates");
     _ = text("ssl.allow.dn.changes");
     _ = text("ssl.allow.san.changes");
     _ = text("ssl.cipher.suites");
@@ -54,12 +54,6 @@ impl Tls {
                 ),
                 _ => Ok(None),
             };
-        }
-        if client_auth != "none" && given.get(TRUST_STORE).or(given.get(TRUSTED)).is_none() {
-            return refuse(
-                "the server would accept client certificates of every public CA: set \
-                 ssl.truststore.location",
-            );
         }
         // An empty value counts here: it may be a password, or turn the check of host names off.
         let value =

@@ -23,6 +23,10 @@ use x509_parser::prelude::X509Certificate;
 /// A server names its authorities only up to this size, because Java refuses a handshake message above 32 KiB.
 const HINT_BYTES_MAX: usize = 16 << 10;
 
+const NEEDS_TRUST_STORE: &str = "ssl.client.auth needs a trust store, or a certificate of any public CA would be a \
+    login: set ssl.truststore.location to the CAs of your clients and nodes. To trust all the system's CAs, name \
+    their bundle, such as /etc/ssl/certs/ca-certificates.crt";
+
 /// Nodes offer this protocol (ALPN), so that a full listener can tell them from clients. No server selects it.
 pub const NODE_MARK: &[u8] = b"headwater-node";
 
@@ -86,6 +90,9 @@ impl ListenerTls {
         )
         .map_err(|reason| TlsError(format!("ssl.principal.mapping.rules: {reason}")))?;
         let parts = Parts::load(sources)?;
+        if client_auth != ClientAuth::None && parts.trust.store.is_empty() {
+            return Err(TlsError(NEEDS_TRUST_STORE.to_owned()));
+        }
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&parts.protocols.provider))
             .with_protocol_versions(&parts.protocols.versions)
             .map_err(|error| TlsError(error.to_string()))?
@@ -154,10 +161,6 @@ impl ListenerTls {
         let mut warnings = self.parts.protocols.warnings.clone();
         let mut warn =
             |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
-        warn(
-            self.client_auth != ClientAuth::None && self.parts.trust.store.is_empty(),
-            "ssl.client.auth accepts certificates of every public CA; set ssl.truststore.location",
-        );
         if let Some(leaf) = self.leaf() {
             warn(
                 is_version_1(&leaf),

@@ -262,3 +262,12 @@ fn a_reload_keeps_the_names_unless_the_settings_allow_more() {
     let untrusting = ca.trusting(&ca, &[("ssl.truststore.certificates", "")]);
     assert_refused(ca.trusting(&ca, &[]).check_successor(&untrusting, UnixTime::now()), "restart");
 }
+
+#[test]
+fn client_certificates_need_a_trust_store() {
+    for wish in ["required", "requested"] {
+        let settings = [("ssl.client.auth", wish), ("ssl.truststore.location", " ")];
+        assert_refused(load(&settings), "set ssl.truststore.location");
+    }
+    assert!(load(&[("ssl.client.auth", "none")]).is_ok());
+}
