@@ -512,7 +512,7 @@ impl Connection<'_> {
         let over = if self.shell.is_stopping() {
             CloseReason::Stopping
         } else if parts.requests.is_closing() {
-            CloseReason::NoResponse
+            parts.requests.session_end().map_or(CloseReason::NoResponse, CloseReason::SessionEnded)
         } else {
             return;
         };
@@ -521,6 +521,9 @@ impl Connection<'_> {
     }
 
     fn deadline_passed(&self, Parts { requests, output, .. }: &Parts<'_>) -> Option<CloseReason> {
+        if let Some(end) = requests.session_end() {
+            return Some(CloseReason::SessionEnded(end));
+        }
         let now_ms = self.elapsed_ms();
         if self.login_due_ms.is_some_and(|due_ms| now_ms > due_ms)
             && requests.login_frame_bytes_max().is_some()

@@ -25,6 +25,8 @@ pub(crate) enum Message {
     Resume(Ticket, Wake),
     /// Recheck every connection and every deadline, for example after a test has injected a fault.
     Recheck,
+    /// The users or the delegation tokens have changed.
+    ReviewLogins,
     /// Tells the worker to send any responses that it still can, close its connections and exit.
     Stop,
 }

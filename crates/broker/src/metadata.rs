@@ -4,6 +4,7 @@
 //! started. Otherwise the broker waits for an active controller, and registers with it.
 
 use crate::acceptor::BoundListener;
+use crate::mailbox::Message;
 use crate::shared::Shared;
 use crate::start::{PreparedBroker, StartError, endpoints};
 use crate::trust::guards;
@@ -167,7 +168,11 @@ fn apply_metadata(shared: &Arc<Shared>, committed: &Committed, should_log: bool)
     if shared.node.incarnation().is_some() {
         min_isr::warn(shared.node.server(), &shared.node.view().image, &committed.image);
     }
+    let has_same_credentials = shared.node.view().image.shares_credentials_with(&committed.image);
     shared.node.apply_image(Arc::clone(&committed.image), &committed.delta, &mut out);
+    if !has_same_credentials {
+        shared.mailboxes.iter().for_each(|mailbox| mailbox.send([Message::ReviewLogins]));
+    }
     shared.deliver(&mut out);
 }
 

@@ -11,7 +11,7 @@ use crate::connection_quotas::ConnectionSlot;
 use crate::mailbox::{Mailbox, Message};
 use crate::security::{Session, handshake};
 use crate::shared::{RefusalReason, Shared};
-use headwater_node::{ConnectionId, RequestContext};
+use headwater_node::{ConnectionId, Node, Now, RequestContext, Worker};
 use headwater_security::tls::ListenerTls;
 use parking_lot::{Mutex, MutexGuard};
 use std::cell::{Cell, RefCell};
@@ -29,6 +29,8 @@ use tokio::sync::Notify;
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 /// The minimum interval between two checks for idle or slow connections, however short `connections.max.idle.ms` is.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// How often a worker looks for logins whose token or old password has run out.
+const EXPIRE_LOGINS_EVERY: Duration = Duration::from_secs(1);
 /// How long a stopping broker waits for ready responses to be sent.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a TLS handshake may take, unless `connections.max.idle.ms` is less.
@@ -72,6 +74,7 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
             () = receive_messages(Rc::clone(&shell)) => {}
             () = expire_deadlines(Rc::clone(&shell)) => {}
             () = sweep(Rc::clone(&shell)) => {}
+            () = expire_logins(&shell), if shell.shared.logins.all().next().is_some() => {}
         }
     });
     Ok(())
@@ -100,7 +103,9 @@ async fn receive_messages(shell: Rc<WorkerShell>) {
                 Message::Recheck => {
                     shell.lock().deadline_changed.notify_one();
                     shell.wake_all_connections();
+                    shell.end_logins(Worker::expire_logins);
                 }
+                Message::ReviewLogins => shell.end_logins(Worker::review_logins),
                 Message::Stop => shell.stopping.set(true),
             }
         }
@@ -150,6 +155,13 @@ async fn sweep(shell: Rc<WorkerShell>) {
     loop {
         turns.tick().await;
         shell.wake_all_connections();
+    }
+}
+
+async fn expire_logins(shell: &WorkerShell) {
+    loop {
+        tokio::time::sleep(EXPIRE_LOGINS_EVERY).await;
+        shell.end_logins(Worker::expire_logins);
     }
 }
 
@@ -238,6 +250,14 @@ impl WorkerShell {
 
     pub fn lock(&self) -> MutexGuard<'_, WorkerState> {
         self.state.lock()
+    }
+
+    /// Runs a review of the logins, and wakes the connections that must close.
+    fn end_logins(&self, review: fn(&mut Worker, &Node, Now) -> Vec<ConnectionId>) {
+        let ended = review(&mut self.lock().requests, &self.shared.node, self.shared.clock.now());
+        for wakeup in ended.into_iter().filter_map(|id| self.wakeup(id)) {
+            wakeup.notify_one();
+        }
     }
 
     fn wake_all_connections(&self) {

@@ -15,8 +15,8 @@ use crate::context::RequestContext;
 use crate::reply::Reply;
 use crate::security::login::{Login, SaslListener};
 use headwater_protocol::ApiKey;
-use headwater_security::sasl::Random;
-use headwater_types::Ticket;
+use headwater_security::sasl::{Random, SessionEnd, Users};
+use headwater_types::{Now, Ticket};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -81,6 +81,8 @@ pub struct Connection {
     first: u64,
     /// Set if the connection must be closed after the ready responses are sent.
     closing: bool,
+    /// Set if the connection must be closed at once.
+    session_end: Option<SessionEnd>,
 }
 
 impl Connection {
@@ -97,6 +99,7 @@ impl Connection {
             slots: VecDeque::new(),
             first: 0,
             closing: false,
+            session_end: None,
         }
     }
 
@@ -114,6 +117,23 @@ impl Connection {
     /// Why the login has failed, if it has. The shell calls this when the connection ends.
     pub fn login_failure(&mut self) -> Option<String> {
         self.login.as_mut()?.end()
+    }
+
+    /// Returns true if the connection must close, because the password or token of its login has ended.
+    pub(crate) fn review_login(&mut self, users: &dyn Users, now: Now) -> bool {
+        let Some(login) = &mut self.login else { return false };
+        let Some(end) = login.review(users, now) else { return false };
+        if login.is_writing() && !self.slots.is_empty() {
+            return false;
+        }
+        (self.closing, self.session_end) = (true, Some(end));
+        true
+    }
+
+    /// Why the shell must close the connection at once, without any further response.
+    #[inline]
+    pub fn session_end(&self) -> Option<SessionEnd> {
+        self.session_end
     }
 
     /// Number that the next request will get.

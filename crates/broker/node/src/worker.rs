@@ -12,8 +12,10 @@ use crate::node::Node;
 use crate::outbox::{Outbox, Wake};
 use crate::parked::{ParkedTable, ResumeOutcome};
 use crate::reply::Reply;
+use crate::security::login::Login;
 use crate::shell::Timer;
 use bytes::Bytes;
+use headwater_metadata::KnownUsers;
 use headwater_protocol::wire::Reader;
 use headwater_types::{Now, Ticket, WorkerId};
 use new_request::NewRequest;
@@ -180,6 +182,36 @@ impl Worker {
             node.clients.waiting_producers.record(&connection.context, span, now);
         }
         Some(id)
+    }
+
+    /// Compares all logins with the users and delegation tokens, after a change of those. Returns the connections that
+    /// must close: see [`Connection::session_end`].
+    pub fn review_logins(&mut self, node: &Node, now: Now) -> Vec<ConnectionId> {
+        self.review_logins_if(node, now, |_| true)
+    }
+
+    /// The same for the logins whose time is up. The shell calls it periodically.
+    pub fn expire_logins(&mut self, node: &Node, now: Now) -> Vec<ConnectionId> {
+        self.review_logins_if(node, now, |login| login.is_due(now))
+    }
+
+    fn review_logins_if(
+        &mut self,
+        node: &Node,
+        now: Now,
+        is_chosen: impl Fn(&Login) -> bool,
+    ) -> Vec<ConnectionId> {
+        let view = node.view();
+        let users = KnownUsers::new(&view.image, node.server());
+        let mut ended = Vec::new();
+        for (id, connection) in &mut self.connections {
+            if connection.login.as_deref().is_some_and(&is_chosen)
+                && connection.review_login(&users, now)
+            {
+                ended.push(*id);
+            }
+        }
+        ended
     }
 
     /// Whether any quotas are set. If so, the caller should time its request handling and report it with

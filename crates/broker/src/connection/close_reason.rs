@@ -4,6 +4,7 @@ use crate::receive::ReceiveError;
 use crate::shared::RefusalReason;
 use headwater_node::FrameError;
 use headwater_protocol::frame;
+use headwater_security::sasl::SessionEnd;
 use std::io;
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub(super) enum CloseReason {
     ReceiveTimeout,
     #[error("the client did not log in in time")]
     LoginTimeout,
+    #[error("{0}")]
+    SessionEnded(SessionEnd),
     #[error(
         "connections exceed their memory budget (connections.memory.bytes); this one is of {0}"
     )]
@@ -67,6 +70,9 @@ impl CloseReason {
                 "slow clients"
             }
             CloseReason::Evicted(_) => "too much memory",
+            // Java's clients renew a token only on the connections that they use, so its expiry is routine.
+            CloseReason::SessionEnded(SessionEnd::BearerTokenExpired) => return None,
+            CloseReason::SessionEnded(_) => "ended logins",
             CloseReason::PeerClosed
             | CloseReason::Idle
             | CloseReason::InjectedDisconnect

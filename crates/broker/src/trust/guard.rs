@@ -1,18 +1,21 @@
 //! Admits new connections to a controller listener: performs the TLS handshake and SASL authentication, and checks the
 //! CLUSTER_ACTION permission.
 
+use crate::clock::Clock;
 use crate::shared::Shared;
 use headwater_client::Streams;
 use headwater_controller::grpc::{Admission, Frame, Guard, PermissionCheck, plain, refuse};
 use headwater_metadata::KnownUsers;
+use headwater_metadata::config::ServerConfig;
 use headwater_metadata::image::Image;
 use headwater_node::SaslListener;
 use headwater_security::sasl::{
-    Mechanism, Random, SCRAM_ITERATIONS, ScramCredential, ScramHash, Server, Session, Step, Users,
-    module_for,
+    Mechanism, Random, SCRAM_ITERATIONS, ScramCredential, ScramHash, Server, Session, SessionEnd,
+    Step, Users, module_for,
 };
 use headwater_security::tls::ListenerTls;
 use headwater_security::{Principal, Secret};
+use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -55,7 +58,7 @@ impl Guard for ListenerGuard {
                 Some(tls) => handshake(stream, &tls.get()).await?,
                 None => (plain(stream), Ok(Principal::anonymous())),
             };
-            let mut ends = None;
+            let (mut ends, mut login) = (None, None);
             let principal = if let Some(sasl) = sasl {
                 let users = NodeUsers {
                     own: &self.own_users,
@@ -78,7 +81,14 @@ impl Guard for ListenerGuard {
                     .await?;
                 ends = lifetime_ms
                     .and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
-                session.principal
+                let principal = session.principal.clone();
+                login = Some(NodeLogin {
+                    server: Arc::clone(&sasl.server),
+                    own_users: self.own_users.clone(),
+                    clock: shared.clock.clone(),
+                    session: Mutex::new(session),
+                });
+                principal
             } else {
                 match principal {
                     Ok(principal) => principal,
@@ -90,6 +100,9 @@ impl Guard for ListenerGuard {
             };
             let node = Arc::clone(&shared.node);
             let rights: PermissionCheck = Box::new(move |image| {
+                if let Some(login) = &login {
+                    login.review(image, node.server()).map_err(|end| end.to_string())?;
+                }
                 if ends.is_some_and(|end| Instant::now() >= end) {
                     Err("the session has expired".to_owned())
                 } else if node.allows_member(principal.as_str(), peer, image) {
@@ -102,6 +115,25 @@ impl Guard for ListenerGuard {
             });
             Ok((streams, rights))
         })
+    }
+}
+
+/// The SASL login of an admitted connection.
+struct NodeLogin {
+    server: Arc<Server>,
+    own_users: Vec<OwnUser>,
+    clock: Clock,
+    session: Mutex<Session>,
+}
+
+impl NodeLogin {
+    fn review(&self, image: &Image, config: &ServerConfig) -> Result<(), SessionEnd> {
+        // A controller that has not caught up passes an empty image, in which every user would look deleted.
+        if image.cluster_id().is_none() {
+            return Ok(());
+        }
+        let users = NodeUsers { own: &self.own_users, known: KnownUsers::new(image, config) };
+        self.server.review(&mut self.session.lock(), &users, self.clock.now().wall_ms)
     }
 }
 

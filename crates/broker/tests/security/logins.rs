@@ -1,8 +1,11 @@
-//! Tests which input a SASL listener accepts before authentication, and that an unusable OAuth key set fails startup.
+//! Tests which input a SASL listener accepts before authentication, when it ends a login, and that an unusable OAuth
+//! key set fails startup.
 
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};
+use headwater_client::AdminClient;
 use headwater_metadata::config::ServerConfig;
+use headwater_security::sasl::{ClientLogin, Credentials, Mechanism, ScramHash};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -87,6 +90,75 @@ fn cve_2022_34917_only_a_client_that_has_logged_in_may_claim_memory() {
     assert_eq!(receive(&stream).and(receive(&stream)), Some(Vec::new()));
     send(&stream, &[&[LIST_GROUPS, &vec![0; 1 << 20]].concat()]);
     assert!(receive(&stream).is_some());
+}
+
+/// Opens a connection on which `user` has logged in by SCRAM.
+fn logged_in(broker: &TestBroker, user: &str) -> TcpStream {
+    let stream = connect(broker);
+    send(&stream, &[b"\0\x11\0\0\0\0\0\x07\0\0\0\x0dSCRAM-SHA-256"]);
+    receive(&stream).expect("the mechanisms");
+    let mechanism = Mechanism::Scram(ScramHash::Sha256);
+    let credentials = Credentials::password(mechanism, user, "secret".into()).expect("valid");
+    let (mut login, mut answer) = (ClientLogin::new(&credentials, [1; 32]), Vec::new());
+    while let Some(message) = login.step(&answer).expect("a sound answer") {
+        send(&stream, &[message.expose()]);
+        answer = receive(&stream).expect("an answer");
+    }
+    stream
+}
+
+/// A Fetch v4 request for one byte of partition 0 of `t`.
+fn fetch(wait_ms: i32) -> Vec<u8> {
+    let (header, one, most) = (b"\0\x01\0\x04\0\0\0\x07\0\0", b"\0\0\0\x01", b"\0\x10\0\0");
+    let limits = [&[0xff; 4][..], &wait_ms.to_be_bytes(), one, most, &[0]].concat();
+    [&header[..], &limits, one, b"\0\x01t", one, &[0; 12], most].concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_user_or_an_old_password_loses_idle_and_waiting_connections() {
+    let own = "org.apache.kafka.common.security.scram.ScramLoginModule required username=node password=secret;";
+    let broker = TestBroker::start_with(SETTINGS.into_iter().chain([
+        ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256"),
+        ("listener.name.plaintext.scram-sha-256.sasl.jaas.config", own),
+    ]));
+    let client = |mechanism: &str, user: &str| {
+        let settings = [
+            ("bootstrap.servers", broker.bootstrap()),
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", mechanism),
+            ("sasl.username", user),
+            ("sasl.password", "secret"),
+        ];
+        AdminClient::from_properties(settings).expect("valid")
+    };
+    let (admin, hash) = (client("PLAIN", "alice"), ScramHash::Sha256);
+    broker.create_topic("t", 1);
+    for user in ["bob", "carol", "dave", "node"] {
+        admin.set_scram_password(user, hash, "secret", 4096).await.expect("set");
+    }
+    let [idle, waiting, changed, unchanged, node] =
+        ["bob", "bob", "carol", "dave", "node"].map(|user| logged_in(&broker, user));
+    let is_served = |stream: &TcpStream| {
+        send(stream, &[LIST_GROUPS]);
+        receive(stream).is_some()
+    };
+    send(&waiting, &[&fetch(0), &fetch(i32::MAX)]);
+    receive(&waiting).expect("an empty response");
+    for user in ["carol", "node"] {
+        admin.set_scram_password(user, hash, "new", 4096).await.expect("set");
+    }
+    let bob = client("SCRAM-SHA-256", "bob");
+    bob.delete_scram_password("bob", hash).await.expect("a user who deletes itself is answered");
+    assert_eq!([receive(&idle), receive(&waiting)], [None, None]);
+    assert!(is_served(&changed));
+
+    // Each step lets a worker that is late notice the change.
+    changed.set_read_timeout(Some(Duration::from_secs(1))).expect("a timeout");
+    let has_closed = (0..25).any(|_| {
+        broker.advance(Duration::from_secs(300));
+        matches!((&changed).read(&mut [0]), Ok(0))
+    });
+    assert!(has_closed && is_served(&unchanged) && is_served(&node));
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! The login of a connection on a SASL listener (KIP-43, KIP-152), and its re-authentication (KIP-368).
 //!
 //! [`Login::admit`] sees every request before its handler does. `api/sasl.rs` turns the outcomes into responses.
+//! [`Login::review`] ends the session when its password or token ends, and costs a request nothing.
 
 use headwater_protocol::ApiKey;
-use headwater_security::sasl::{Random, Server, ServerLogin, Session, Step, Users};
+use headwater_security::sasl::{Random, Server, ServerLogin, Session, SessionEnd, Step, Users};
 use headwater_types::{ErrorCode, Now};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +24,7 @@ pub struct SaslListener {
     pub failed_logins: AtomicU64,
     pub reauthentications: AtomicU64,
     pub failed_reauthentications: AtomicU64,
-    /// Connections that were closed because they used an expired session.
+    /// Connections that were closed because their session had expired, or its password or token had ended.
     pub expired: AtomicU64,
 }
 
@@ -52,6 +53,8 @@ pub(crate) struct Login {
     session: Option<Session>,
     /// When the last re-authentication began, on the monotonic clock.
     reauthenticated_ms: Option<u64>,
+    /// The API of the latest request that was admitted.
+    latest_api: ApiKey,
 }
 
 #[derive(Debug)]
@@ -71,6 +74,8 @@ enum Phase {
     Failed {
         reason: String,
     },
+    /// The session's password or token has ended. The connection never leaves this phase.
+    Ended(SessionEnd),
 }
 
 /// How SASL messages are framed.
@@ -99,6 +104,7 @@ impl Login {
             phase: Phase::AwaitingHandshake { version_requests: 0 },
             session: None,
             reauthenticated_ms: None,
+            latest_api: ApiKey::ApiVersions,
         }
     }
 
@@ -106,10 +112,12 @@ impl Login {
     pub fn admit(&mut self, api: ApiKey, now: Now) -> bool {
         match (&mut self.phase, api) {
             (Phase::LoggedIn { ends_ms }, _) if ends_ms.is_none_or(|ms| now.monotonic_ms <= ms) => {
+                self.latest_api = api;
+                return true;
             }
             (Phase::AwaitingHandshake { .. } | Phase::LoggedIn { .. }, ApiKey::SaslHandshake)
             | (Phase::Authenticating { .. }, ApiKey::SaslAuthenticate)
-            | (Phase::Failed { .. }, _) => {}
+            | (Phase::Failed { .. } | Phase::Ended(_), _) => {}
             (
                 Phase::AwaitingHandshake { version_requests: count @ ..VERSION_REQUESTS_MAX },
                 ApiKey::ApiVersions,
@@ -139,7 +147,10 @@ impl Login {
             Phase::LoggedIn { ends_ms: Some(_) } if has_paused => {
                 self.reauthenticated_ms = Some(now.monotonic_ms)
             }
-            Phase::LoggedIn { .. } | Phase::Authenticating { .. } | Phase::Failed { .. } => {
+            Phase::LoggedIn { .. }
+            | Phase::Authenticating { .. }
+            | Phase::Failed { .. }
+            | Phase::Ended(_) => {
                 return ErrorCode::IllegalSaslState;
             }
         }
@@ -193,6 +204,36 @@ impl Login {
         lifetime_ms.unwrap_or(0)
     }
 
+    /// Whether the login needs a review although no user or token has changed.
+    pub fn is_due(&self, now: Now) -> bool {
+        matches!(self.phase, Phase::Ended(_))
+            || self.session.as_ref().is_some_and(|session| session.is_due(now.wall_ms))
+    }
+
+    /// Ends the session if its password or token has ended. No request is admitted after that.
+    pub fn review(&mut self, users: &dyn Users, now: Now) -> Option<SessionEnd> {
+        let end = match self.phase {
+            Phase::Ended(end) => return Some(end),
+            Phase::AwaitingHandshake { .. } | Phase::Failed { .. } => return None,
+            Phase::LoggedIn { .. } | Phase::Authenticating { .. } => {
+                self.listener.server.review(self.session.as_mut()?, users, now.wall_ms).err()?
+            }
+        };
+        // This client may be presenting a new password or token. It has no access until it has done so.
+        if matches!(self.phase, Phase::Authenticating { .. }) && end != SessionEnd::UserDeleted {
+            return None;
+        }
+        self.listener.expired.fetch_add(1, Ordering::Relaxed);
+        self.phase = Phase::Ended(end);
+        Some(end)
+    }
+
+    /// Whether the latest request is a write whose response is due even after the session's end. A producer would
+    /// otherwise send its records again, and a user who deletes itself would get no answer.
+    pub fn is_writing(&self) -> bool {
+        matches!(self.latest_api, ApiKey::Produce | ApiKey::AlterUserScramCredentials)
+    }
+
     fn fail(&mut self, reason: String) {
         let SaslListener { failed_logins, failed_reauthentications: failed_renewals, .. } =
             &*self.listener;
@@ -212,7 +253,7 @@ impl Login {
     }
 
     pub fn has_failed(&self) -> bool {
-        matches!(self.phase, Phase::Failed { .. })
+        matches!(self.phase, Phase::Failed { .. } | Phase::Ended(_))
     }
 
     pub fn expects_bare_message(&self) -> bool {

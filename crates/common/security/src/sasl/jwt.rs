@@ -3,6 +3,7 @@
 //! Only public keys from the listener's key set count. A token cannot bring its own key, or choose an algorithm
 //! that needs none. The claims are checked here and not by `jsonwebtoken`, because that reads the clock.
 
+use super::basis::Basis;
 use super::{Mechanism, Refusal, Session, SettingsError};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -209,7 +210,8 @@ impl ExpectedClaims {
         let ends_ms = [end_ms, end_ms.saturating_add_unsigned(self.clock_skew_ms)];
         let end_ms = ends_ms.into_iter().find(|end_ms| now_ms < *end_ms);
         let end_ms = end_ms.ok_or_else(|| Refusal::about("the token has expired for", user))?;
-        Ok(Session { expires_ms: Some(end_ms), ..Session::of(user, Mechanism::OAuthBearer) })
+        let basis = Basis::BearerToken { ends_ms: end_ms };
+        Ok(Session { expires_ms: Some(end_ms), basis, ..Session::of(user, Mechanism::OAuthBearer) })
     }
 }
 

@@ -3,6 +3,8 @@
 //! A login is an exchange of messages, and the caller carries them. A client steps a [`ClientLogin`]. A listener
 //! has a `Server`, which needs the feature `server`.
 
+#[cfg(feature = "server")]
+mod basis;
 mod classes;
 mod client;
 #[cfg(feature = "server")]
@@ -18,6 +20,8 @@ mod settings;
 #[cfg(feature = "server")]
 mod tests;
 
+#[cfg(feature = "server")]
+pub use basis::SessionEnd;
 pub use classes::{check_classes, module_for};
 pub use client::{ClientLogin, Credentials, LoginError};
 pub use scram::{SCRAM_ITERATIONS, ScramCredential, ScramHash, token_hmac};

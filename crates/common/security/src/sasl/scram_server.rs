@@ -3,6 +3,7 @@
 //! An unknown user gets a fake challenge, and fails at the same step as a wrong password, so that an attacker cannot
 //! enumerate users.
 
+use super::basis::Basis;
 use super::scram::{base36, escape_name, xor};
 use super::server::{check_authorization_id, split_header};
 use super::{Mechanism, Refusal, SCRAM_ITERATIONS, ScramCredential, ScramHash, Session, Users};
@@ -94,7 +95,8 @@ impl Challenged {
         if !self.is_token {
             let credential =
                 users.scram(self.hash, &self.name).ok_or_else(Refusal::unknown_user)?;
-            return Ok((credential, Session::of(&self.name, mechanism)));
+            let basis = Basis::Password(self.hash, Box::new(credential.clone()));
+            return Ok((credential, Session { basis, ..Session::of(&self.name, mechanism) }));
         }
         let token = users
             .delegation_token(&self.name)
@@ -107,11 +109,14 @@ impl Challenged {
             &self.salt,
             self.iterations,
         );
-        let expires_ms = Some(token.expires_ms);
-        Ok((
-            credential,
-            Session { principal: token.owner, mechanism, by_delegation_token: true, expires_ms },
-        ))
+        let session = Session {
+            principal: token.owner,
+            mechanism,
+            by_delegation_token: true,
+            expires_ms: Some(token.expires_ms),
+            basis: Basis::DelegationToken { id: self.name.clone(), ends_ms: token.expires_ms },
+        };
+        Ok((credential, session))
     }
 }
 

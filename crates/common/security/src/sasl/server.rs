@@ -1,5 +1,6 @@
 //! The server's side of a login, for one listener. PLAIN and the envelope of OAUTHBEARER are here too.
 
+use super::basis::Basis;
 use super::jwt::Keys;
 use super::scram::{escape_name, nonce};
 use super::scram_server::Challenged;
@@ -70,6 +71,7 @@ pub struct Session {
     pub by_delegation_token: bool,
     /// When the client must have logged in again, in ms since 1970.
     pub expires_ms: Option<i64>,
+    pub(super) basis: Basis,
 }
 
 impl Session {
@@ -79,6 +81,7 @@ impl Session {
             mechanism,
             by_delegation_token: false,
             expires_ms: None,
+            basis: Basis::Settings,
         }
     }
 }

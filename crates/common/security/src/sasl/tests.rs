@@ -1,5 +1,6 @@
 //! Clients against servers, and the known attacks on Kafka's SASL.
 
+use super::basis::Basis;
 use super::*;
 use crate::jaas;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
@@ -131,20 +132,25 @@ fn challenged(user: &str) -> (ServerLogin, String) {
     (login, String::from_utf8(challenge).unwrap())
 }
 
+fn session_of(user: &str, mechanism: Mechanism) -> Session {
+    let basis = match mechanism {
+        Mechanism::Scram(hash) => Basis::Password(hash, Box::new(Known.scram(hash, user).unwrap())),
+        Mechanism::Plain | Mechanism::OAuthBearer => Basis::Settings,
+    };
+    Session { basis, ..Session::of(user, mechanism) }
+}
+
 #[test]
 fn only_the_right_password_logs_in() {
     for mechanism in [Mechanism::Plain, SCRAM, Mechanism::Scram(ScramHash::Sha512)] {
-        assert_eq!(
-            with_password(mechanism, "alice", "secret"),
-            Ok(Session::of("alice", mechanism))
-        );
+        assert_eq!(with_password(mechanism, "alice", "secret"), Ok(session_of("alice", mechanism)));
         assert_eq!(
             with_password(mechanism, "alice", "Secret"),
             Err(Refusal::wrong_password("alice"))
         );
         assert_eq!(with_password(mechanism, "bob", "secret"), Err(Refusal::unknown_user()));
     }
-    assert_eq!(with_password(SCRAM, ODD_NAME, "secret"), Ok(Session::of(ODD_NAME, SCRAM)));
+    assert_eq!(with_password(SCRAM, ODD_NAME, "secret"), Ok(session_of(ODD_NAME, SCRAM)));
 }
 
 /// A test cannot measure the time. It shows that the comparison covers every byte and the length.
@@ -224,6 +230,7 @@ fn a_delegation_token_logs_its_owner_in_until_it_expires() {
     let session = Session {
         by_delegation_token: true,
         expires_ms: Some(NOW_MS + 1),
+        basis: Basis::DelegationToken { id: "left-1".to_owned(), ends_ms: NOW_MS + 1 },
         ..Session::of("owner", SCRAM)
     };
     assert_eq!(with("left-1", hmac, true), Ok(session));
@@ -415,4 +422,85 @@ proptest! {
             }
         }
     }
+}
+
+/// The users after a change: every name has these passwords, and every token has this expiry.
+#[derive(Default)]
+struct Changed {
+    passwords: Vec<(ScramHash, &'static str)>,
+    token_ends_ms: Option<i64>,
+}
+
+impl Users for Changed {
+    fn scram(&self, hash: ScramHash, _: &str) -> Option<ScramCredential> {
+        let (_, password) = self.passwords.iter().find(|(own, _)| *own == hash)?;
+        Some(ScramCredential::from_password(hash, password.as_bytes(), b"saltsalt", 4097))
+    }
+
+    fn delegation_token(&self, _: &str) -> Option<TokenCredential> {
+        Some(TokenCredential::new(Principal::user("owner"), "hmac".into(), self.token_ends_ms?))
+    }
+
+    fn decoy_key(&self) -> Secret {
+        Secret::default()
+    }
+}
+
+#[test]
+fn a_session_ends_five_minutes_after_its_password_and_at_once_with_its_user() {
+    let server = server(&[]);
+    let with = |password| Changed { passwords: vec![password], ..Changed::default() };
+    let mut unchanged = session_of("alice", SCRAM);
+    assert_eq!(server.review(&mut unchanged, &Known, i64::MAX), Ok(()));
+    assert!(!unchanged.is_due(i64::MAX));
+    for users in [with((ScramHash::Sha256, "new")), with((ScramHash::Sha512, "secret"))] {
+        let session = &mut unchanged.clone();
+        for now_ms in [NOW_MS, NOW_MS + 299_999] {
+            assert_eq!(server.review(session, &users, now_ms), Ok(()));
+            assert!(!session.is_due(now_ms));
+        }
+        let deleted = server.review(&mut session.clone(), &Changed::default(), NOW_MS);
+        assert_eq!(deleted, Err(SessionEnd::UserDeleted));
+        assert!(session.is_due(NOW_MS + 300_000));
+        let late = server.review(session, &users, NOW_MS + 300_000);
+        assert_eq!(late, Err(SessionEnd::PasswordChanged));
+    }
+    let deleted = server.review(&mut unchanged, &Changed::default(), NOW_MS);
+    assert_eq!(deleted, Err(SessionEnd::UserDeleted));
+    let plain = &mut session_of("alice", Mechanism::Plain);
+    assert_eq!(server.review(plain, &Changed::default(), i64::MAX), Ok(()));
+}
+
+#[test]
+fn only_the_nodes_own_user_and_password_outlast_a_change() {
+    let module = "org.apache.kafka.common.security.scram.ScramLoginModule required";
+    for (own, expected) in [
+        ("username=alice password=secret", Ok(())),
+        ("username=alice password=other", Err(SessionEnd::UserDeleted)),
+        ("username=node password=secret", Err(SessionEnd::UserDeleted)),
+    ] {
+        let server = server(&[("scram-sha-256.sasl.jaas.config", &format!("{module} {own};"))]);
+        let session = &mut session_of("alice", SCRAM);
+        assert_eq!(server.review(session, &Changed::default(), NOW_MS), expected, "{own}");
+    }
+}
+
+#[test]
+fn a_session_ends_with_its_token_and_follows_a_renewal() {
+    let server = server(&[("connections.max.reauth.ms", "1")]);
+    let until = |ends_ms| Changed { token_ends_ms: Some(ends_ms), ..Changed::default() };
+    let basis = Basis::DelegationToken { id: "id".to_owned(), ends_ms: NOW_MS };
+    let session = &mut Session { basis, ..Session::of("owner", SCRAM) };
+    assert_eq!(server.review(session, &until(NOW_MS + 9), NOW_MS), Ok(()));
+    assert!(!session.is_due(NOW_MS + 8) && session.is_due(NOW_MS + 9));
+    for users in [until(NOW_MS), Changed::default()] {
+        assert_eq!(server.review(session, &users, NOW_MS), Err(SessionEnd::DelegationTokenEnded));
+    }
+
+    // The limit of the session closes no idle connection, because its client logs in again before the next request.
+    let session = &mut with_token(&server, &token(1, json!({"exp": NOW_S + 60}))).unwrap();
+    assert_eq!(server.review(session, &Known, NOW_MS + 59_999), Ok(()));
+    assert!(session.is_due(NOW_MS + 60_000));
+    let late = server.review(session, &Known, NOW_MS + 60_000);
+    assert_eq!(late, Err(SessionEnd::BearerTokenExpired));
 }

@@ -110,6 +110,12 @@ impl Image {
         self.extensions.users.keys().map(String::as_str)
     }
 
+    /// Whether both images are sure to have the same users and delegation tokens. It takes constant time.
+    pub fn shares_credentials_with(&self, other: &Image) -> bool {
+        let (own, other) = (&self.extensions, &other.extensions);
+        own.users.ptr_eq(&other.users) && own.tokens.ptr_eq(&other.tokens)
+    }
+
     pub fn quotas(&self) -> &Quotas {
         &self.extensions.quotas
     }

@@ -14,7 +14,7 @@ use headwater_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use headwater_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use headwater_security::jaas;
 use headwater_security::sasl::{
-    ClientLogin, Credentials, Mechanism, ScramHash, Server, ServerSettings,
+    ClientLogin, Credentials, Mechanism, ScramHash, Server, ServerSettings, SessionEnd,
 };
 use headwater_types::ErrorCode;
 use std::sync::Arc;
@@ -84,6 +84,21 @@ fn is_served(broker: &mut Broker) -> bool {
     let sent = broker.try_send(12, &MetadataRequest::default());
     assert_eq!(broker.response::<MetadataRequest>(12).is_some(), sent.is_ok());
     sent.is_ok()
+}
+
+/// Reviews the logins as the shell does after a change of the users. Returns why the connection must close.
+pub fn review(broker: &mut Broker) -> Option<SessionEnd> {
+    let ended = broker.worker.review_logins(&broker.node, broker.now);
+    let end = connection(broker).session_end();
+    assert_eq!(ended.len(), usize::from(end.is_some()));
+    end
+}
+
+/// The same for the shell's periodic check, after `ms` have passed.
+pub fn expire_after(broker: &mut Broker, ms: u64) -> Option<SessionEnd> {
+    broker.advance_time(ms);
+    broker.worker.expire_logins(&broker.node, broker.now);
+    connection(broker).session_end()
 }
 
 fn upsertion(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpsertion {
@@ -236,9 +251,35 @@ fn a_scram_user_logs_in_until_it_is_deleted() {
     );
     reconnect(&mut broker, 0);
     assert_eq!(log_in(&mut broker, &user(SCRAM, "carol")), Ok(0));
+    assert_eq!(review(&mut broker), None);
     assert_eq!(alter(&mut broker, &["carol"], Vec::new()), [0]);
+    assert_eq!(review(&mut broker), Some(SessionEnd::UserDeleted));
+    assert!(!is_served(&mut broker));
     reconnect(&mut broker, 0);
     assert_eq!(log_in(&mut broker, &user(SCRAM, "carol")), FAILED);
+}
+
+#[test]
+fn an_old_password_ends_unless_the_client_logs_in_with_the_new_one() {
+    for (logs_in_again, expected) in [(false, Some(SessionEnd::PasswordChanged)), (true, None)] {
+        let broker = &mut Broker::start();
+        assert_eq!(alter(broker, &[], vec![upsertion("carol", 1, 4096)]), [0]);
+        reconnect(broker, 3_600_000);
+        assert_eq!(log_in(broker, &user(SCRAM, "carol")), Ok(3_600_000));
+        let salted = ScramHash::Sha256.salted_password(b"new", b"salt", 4096);
+        let salted_password = salted.expose().to_vec().into();
+        let change = ScramCredentialUpsertion { salted_password, ..upsertion("carol", 1, 4096) };
+        assert_eq!(alter(broker, &[], vec![change]), [0]);
+        assert_eq!(review(broker), None);
+        assert_eq!(expire_after(broker, 299_000), None);
+        assert!(is_served(broker));
+        if logs_in_again {
+            let new = Credentials::password(SCRAM, "carol", "new".into()).expect("credentials");
+            assert_eq!(log_in(broker, &new), Ok(3_600_000));
+        }
+        assert_eq!(expire_after(broker, 1_000), expected);
+        assert_eq!(is_served(broker), logs_in_again);
+    }
 }
 
 #[test]

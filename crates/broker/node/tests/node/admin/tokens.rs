@@ -1,6 +1,6 @@
 //! Tests delegation tokens: their expiry, the permissions to describe and change them, and logging in with a token.
 
-use crate::admin::logins::{MODULE, SCRAM, connection, log_in, reconnect};
+use crate::admin::logins::{MODULE, SCRAM, connection, expire_after, log_in, reconnect, review};
 use crate::admin::{code, text};
 use crate::support::{Broker, Options};
 use base64::Engine;
@@ -14,7 +14,7 @@ use headwater_protocol::messages::expire_delegation_token::ExpireDelegationToken
 use headwater_protocol::messages::renew_delegation_token::RenewDelegationTokenRequest;
 use headwater_security::acl::{Acl, Fields, Operation, PatternType, Permission, ResourceType};
 use headwater_security::jaas;
-use headwater_security::sasl::Credentials;
+use headwater_security::sasl::{Credentials, SessionEnd};
 use headwater_types::ErrorCode;
 
 fn start() -> Broker {
@@ -145,15 +145,36 @@ fn the_tokens_of_other_users_need_permissions() {
     assert_eq!(counts, [1, 1, 1, 1, 1, 0]);
 }
 
+fn credentials_of(token: &Token) -> Credentials {
+    let password = BASE64_STANDARD.encode(&token.hmac);
+    let line =
+        format!("{MODULE} username='{}' password='{password}' tokenauth=true;", token.token_id);
+    Credentials::from_jaas(SCRAM, &jaas::parse_line(&line).expect("a line")).expect("credentials")
+}
+
+#[test]
+fn a_connection_ends_when_its_token_is_removed_or_expires() {
+    for (period_ms, left_ms) in [(-1, 0), (200, 200), (1_400, 1_400)] {
+        let broker = &mut start();
+        let token = create(set_principal(broker, "alice"), "User");
+        reconnect(broker, 0);
+        assert_eq!(log_in(broker, &credentials_of(&token)), Ok(1_000));
+        let id = token.token_id.to_string();
+        broker.command(Command::ExpireToken { id, by: "User:alice".into(), period_ms });
+        let mut end = review(broker);
+        if left_ms > 0 {
+            assert_eq!(end.or(expire_after(broker, left_ms - 1)), None, "{period_ms}");
+            end = expire_after(broker, 1);
+        }
+        assert_eq!(end, Some(SessionEnd::DelegationTokenEnded), "{period_ms}");
+    }
+}
+
 #[test]
 fn a_token_logs_its_owner_in_and_gets_no_further_tokens() {
     let broker = &mut start();
     let token = create(set_principal(broker, "alice"), "User");
-    let password = BASE64_STANDARD.encode(&token.hmac);
-    let line =
-        format!("{MODULE} username='{}' password='{password}' tokenauth=true;", token.token_id);
-    let credentials = Credentials::from_jaas(SCRAM, &jaas::parse_line(&line).expect("a line"))
-        .expect("credentials");
+    let credentials = credentials_of(&token);
     reconnect(broker, 0);
     assert_eq!(log_in(broker, &credentials), Ok(1_000));
     assert_eq!(&*connection(broker).context.principal, "User:alice");

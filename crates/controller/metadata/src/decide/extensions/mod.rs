@@ -20,10 +20,12 @@ use crate::extension::{Record, ScramChange};
 use crate::image::Image;
 use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX};
 use crate::version;
+use headwater_security::Principal;
 use headwater_security::acl::{Acl, AclFilter};
-use headwater_security::sasl::SCRAM_ITERATIONS;
+use headwater_security::sasl::{SCRAM_ITERATIONS, ScramHash};
 use headwater_types::ErrorCode;
 use headwater_types::topics::CONFIG_VALUE_BYTES_MAX;
+use std::collections::BTreeSet;
 
 /// The maximum number of filter-to-ACL comparisons in one command. The limit is needed because the controller sends no
 /// heartbeats while it compares.
@@ -38,13 +40,25 @@ pub(super) fn alter_scram(
     changes: &[ScramChange],
 ) -> Result<CommandReply, CommandError> {
     let twice = duplicates(changes.iter().map(|change| &change.user));
-    decide_each(out, changes, |image, change| {
+    let before = out.image().clone();
+    let reply = decide_each(out, changes, |image, change| {
         if twice.contains(&change.user) {
             let text = "A user credential cannot be altered twice in the same request";
             return Err(CommandError::new(ErrorCode::DuplicateResource, text));
         }
         alter_credential(image, change)
-    })
+    })?;
+    let has_user = |image: &Image, user: &str| {
+        ScramHash::ALL.into_iter().any(|hash| image.scram(hash, user).is_some())
+    };
+    let mut deleted = BTreeSet::new();
+    for ScramChange { user, .. } in changes {
+        if has_user(&before, user) && !has_user(out.image(), user) {
+            deleted.insert(Principal::user(user).as_str().to_owned());
+        }
+    }
+    tokens::remove_of(out, &deleted)?;
+    Ok(reply)
 }
 
 /// Emits an extension record. It is encoded first and decoded again to update the image, so a record that cannot be

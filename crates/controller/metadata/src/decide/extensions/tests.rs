@@ -247,3 +247,27 @@ proptest! {
         prop_assert_eq!(cluster.image.cluster_id(), None);
     }
 }
+
+#[test]
+fn a_deleted_user_loses_the_tokens_that_it_owns_or_has_requested() {
+    let image = &mut Image::default();
+    let other_hash = |iterations| ScramChange { hash: ScramHash::Sha512, ..scram("a", iterations) };
+    let own_hash = |iterations| ScramChange { hash: ScramHash::Sha256, ..scram("a", iterations) };
+    for change in [own_hash(Some(4096)), other_hash(Some(4096))] {
+        assert_eq!(codes(image, Command::AlterScram(vec![change])), [0]);
+    }
+    for (now_ms, owner, requester) in [(1, "a", "b"), (2, "b", "a"), (3, "b", "b")] {
+        let (owner, requester) = (format!("User:{owner}"), format!("User:{requester}"));
+        let (renewers, lifetime_ms, period_ms) = (vec!["User:a".into()], 100, 100);
+        let create = Command::CreateToken { owner, requester, renewers, lifetime_ms, period_ms };
+        run(image, now_ms, create).unwrap();
+    }
+    let before = image.clone();
+    assert!(image.shares_credentials_with(&before));
+    // `b` has never had a password, and `a` keeps one.
+    assert_eq!(codes(image, Command::AlterScram(vec![own_hash(None), scram("b", None)])), [0, 91]);
+    assert!(!image.shares_credentials_with(&before));
+    assert_eq!(image.delegation_tokens().len(), 3);
+    assert_eq!(codes(image, Command::AlterScram(vec![other_hash(None)])), [0]);
+    assert_eq!(Vec::from_iter(image.delegation_tokens().map(|token| token.issued_ms)), [3]);
+}

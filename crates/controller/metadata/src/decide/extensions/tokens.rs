@@ -5,6 +5,7 @@ use crate::command::{CommandError, CommandReply};
 use crate::extension::{DelegationToken, Record};
 use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX, TOKENS_PER_REQUESTER_MAX};
 use headwater_types::ErrorCode;
+use std::collections::BTreeSet;
 
 pub(in crate::decide) fn create(
     out: &mut Emitter,
@@ -34,6 +35,22 @@ pub(in crate::decide) fn remove_expired(
     expired
         .take(RECORDS_PER_COMMAND_MAX - 1)
         .try_for_each(|token| emit(out, &Record::RemoveToken(token.id.clone())))
+}
+
+/// Removes the tokens that deleted users own or have requested, because these users know their secrets. The limit on a
+/// command's records does not apply, or a user could prevent its deletion with many tokens.
+pub(super) fn remove_of(out: &mut Emitter, deleted: &BTreeSet<String>) -> Result<(), CommandError> {
+    if deleted.is_empty() {
+        return Ok(());
+    }
+    out.lift_limit();
+    let image = out.image().clone();
+    for token in image.delegation_tokens() {
+        if deleted.contains(&token.owner) || deleted.contains(&token.requester) {
+            emit(out, &Record::RemoveToken(token.id.clone()))?;
+        }
+    }
+    Ok(())
 }
 
 /// A request to renew or expire a token. Both operations make the same checks, each in the order that Kafka uses for
