@@ -16,7 +16,7 @@ use axum::Router;
 use axum::response::IntoResponse;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper::{Request, header};
+use hyper::{Request, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -101,10 +101,14 @@ async fn serve_connection(
     caller: &Caller,
 ) {
     let service = service_fn(|request: Request<Incoming>| async move {
+        let server = shared.node.server();
+        if let Some(text) = caller.browser_refusal(server, request.method(), request.headers()) {
+            return Ok((StatusCode::FORBIDDEN, text).into_response());
+        }
         let authorization =
             request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         if !request.method().is_safe()
-            && let Some((status, text)) = caller.refusal(shared.node.server(), authorization)
+            && let Some((status, text)) = caller.refusal(server, authorization)
         {
             shared.report_refused(
                 caller.address,

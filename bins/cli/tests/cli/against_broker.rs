@@ -498,7 +498,9 @@ async fn lag_counts_no_markers_and_no_deleted_records() {
     let metric = |name: &str| {
         let mut stream = TcpStream::connect(cluster.broker.metrics_address().unwrap()).unwrap();
         stream.set_read_timeout(Some(RUN_TIME_MAX)).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        stream
+            .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            .unwrap();
         let page = std::io::read_to_string(stream).unwrap();
         let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).unwrap();
         line.rsplit(' ').next().unwrap().parse::<i64>().unwrap()

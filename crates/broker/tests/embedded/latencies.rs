@@ -23,7 +23,7 @@ fn metric(broker: &Broker, line: &str) -> f64 {
     let address = broker.metrics_address().expect("it was asked for");
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream
-        .write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         .expect("sent");
     let mut page = String::new();
     stream.read_to_string(&mut page).expect("text");

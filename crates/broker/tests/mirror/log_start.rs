@@ -44,7 +44,7 @@ async fn missed_ranges_are_counted_and_outlast_a_restart() {
     let found = pair.until_finding(finding::MISSED_RECORDS).await;
     assert!(found.message.contains("5 of the offsets 3 to 9"), "{found:?}");
     let mut stream = TcpStream::connect(target.metrics_address().unwrap()).await.unwrap();
-    let request = b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(request).await.unwrap();
     let mut page = String::new();
     stream.read_to_string(&mut page).await.unwrap();

@@ -118,7 +118,9 @@ async fn the_metrics_count_paused_topics() {
     pair.mirror_topic("orders", 1).await;
     let has_paused = async |count: &str| -> CheckResult<()> {
         let mut stream = TcpStream::connect(target.metrics_address().unwrap()).await?;
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await?;
+        stream
+            .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            .await?;
         let mut page = String::new();
         stream.read_to_string(&mut page).await?;
         let name = r#"headwater_mirror_paused_topics{mirror="old"} "#;

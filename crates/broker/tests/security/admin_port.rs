@@ -41,6 +41,21 @@ async fn a_change_needs_the_token_or_a_listed_certificate() {
     assert!(Call::get(&format!("http://{address}/healthz")).send().await.is_err());
 }
 
+#[tokio::test]
+async fn a_page_of_another_site_is_rejected() {
+    let broker = TestBroker::start_with([METRICS]);
+    let url = format!("http://{}/compact", broker.metrics_address().unwrap());
+    for (header, value, status) in [
+        ("origin", "http://other.example", 403),
+        ("sec-fetch-site", "cross-site", 403),
+        ("sec-fetch-site", "same-origin", 404),
+    ] {
+        let headers = vec![(header, value.to_owned())];
+        let call = Call { headers, timeout: PATIENCE, ..Call::post(&url) };
+        assert_eq!(call.send().await.unwrap().status, status, "{header}: {value}");
+    }
+}
+
 #[test]
 fn invalid_admin_port_security_settings_fail_startup() {
     for (name, value, reason) in [

@@ -19,6 +19,8 @@
 //!
 #![doc = include_str!("../manual/details.md")]
 pub mod acl;
+#[cfg(feature = "server")]
+pub mod browsers;
 #[cfg(feature = "issue")]
 pub mod issue;
 pub mod jaas;

@@ -1,11 +1,10 @@
-//! Keeps the pages of other sites away. A browser lets any page send a `POST` to any address, and a page can point
-//! its own name at 127.0.0.1 (DNS rebinding). Other clients send none of the headers that mark a page.
+//! Keeps the pages of other sites away, unless the settings allow them. `headwater_security::browsers` recognises them.
 
 use crate::endpoint::Endpoint;
 use crate::settings::SettingsError;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
+use headwater_security::browsers::{is_at_host, is_own_page, names_server};
 use headwater_settings::{Setting, Settings, text};
-use std::net::IpAddr;
 
 headwater_settings::table! {
     SETTINGS:
@@ -72,16 +71,9 @@ impl Browsers {
         if !self.lists_hosts && (listener.uses_tls() || !listener.is_loopback()) {
             return true;
         }
-        let Ok(host) = host.to_str() else { return false };
-        let name = match host.strip_prefix('[') {
-            Some(rest) => rest.split(']').next(),
-            None => host.split(':').next(),
-        };
-        let name = name.unwrap_or_default().trim_end_matches('.');
-        // Nobody can rebind an address, or a name below `localhost` (RFC 6761).
-        name.parse::<IpAddr>().is_ok()
-            || name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case("localhost"))
-            || self.hosts.iter().any(|own| own == "*" || own.eq_ignore_ascii_case(name))
+        names_server(host.as_bytes(), |name| {
+            self.hosts.iter().any(|own| own == "*" || own.eq_ignore_ascii_case(name))
+        })
     }
 
     /// Whether the request changes nothing, or comes from no page, from a page of this server or from an allowed one.
@@ -129,26 +121,15 @@ impl Browsers {
 /// Whether a browser has sent the request without naming its page. It does so for a `GET` over plain HTTP to another
 /// machine, as for an image. Some other clients send one of these two headers.
 pub(crate) fn hides_page(headers: &HeaderMap) -> bool {
+    let page = headers.get(header::REFERER).zip(headers.get(header::HOST));
     headers.get_all(header::USER_AGENT).iter().any(|it| it.as_bytes().starts_with(b"Mozilla/"))
         && headers.contains_key(header::ACCEPT_LANGUAGE)
         && !headers.contains_key("sec-fetch-site")
         && !headers.contains_key(header::ORIGIN)
-        && !headers.get(header::REFERER).is_some_and(|page| is_at_host(page, headers))
-}
-
-/// Whether a URL has the host that the request names.
-fn is_at_host(url: &HeaderValue, headers: &HeaderMap) -> bool {
-    let rest = url.to_str().ok().and_then(|url| url.split_once("://"));
-    let authority = rest.and_then(|(_, rest)| rest.split('/').next());
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host))
+        && !page.is_some_and(|(page, host)| is_at_host(page.as_bytes(), host.as_bytes()))
 }
 
 /// Whether the request comes from no page, or from a page of this server.
 pub(crate) fn is_own(headers: &HeaderMap) -> bool {
-    match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
-        (Some(site), _) => site == "same-origin" || site == "none",
-        (None, Some(origin)) => is_at_host(origin, headers),
-        (None, None) => true,
-    }
+    is_own_page(|name| headers.get(name).map(HeaderValue::as_bytes))
 }

@@ -74,9 +74,10 @@ configs! {
     String "metrics.listener" = "127.0.0.1:9404", Any, Medium, ReadOnly, Works, own:
         "Where `/metrics`, `/healthz` and `/readyz` answer, as host:port; empty turns them off. If the \
          default port is taken, the broker picks a free one and prints it.";
-    Boolean "metrics.remote.changes" = "true", Any, Medium, ReadOnly, Works, own:
+    Boolean "metrics.remote.changes" = "false", Any, Medium, ReadOnly, Works, own:
         "Whether clients on other machines may change something at `metrics.listener`: the log level, \
-         and when a topic is compacted. The container image sets it to `false`, unless \
+         and when a topic is compacted. If it is not set, they may do so with `metrics.changes.token` \
+         or as one of `metrics.changes.principals`. The container image sets it to `false`, unless \
          `metrics.listener` is given.";
     Boolean "metrics.ssl.enable" = "false", Any, Medium, ReadOnly, Works, own:
         "Whether `metrics.listener` speaks HTTPS. It takes the node's `ssl.*`, and \

@@ -417,7 +417,8 @@ fn a_preset_for_remote_changes_applies_only_to_the_preset_metrics_port() {
     };
     assert!(!program().build().unwrap().metrics_remote_changes);
     let chosen = program().assignment("metrics.listener=0.0.0.0:9404").unwrap();
-    assert!(chosen.build().unwrap().metrics_remote_changes, "as it always was");
+    assert_eq!(chosen.build().unwrap().setting("metrics.remote.changes"), None);
+    assert!(!file("").build().unwrap().metrics_remote_changes);
     assert!(!file("metrics.remote.changes=false").build().unwrap().metrics_remote_changes);
 }
 
