@@ -49,10 +49,11 @@ impl Properties {
             self.advertise(node);
         }
         let checks_acls = node.checks_acls && !self.is("authorization.enabled", "false");
-        if self.has_single_sign_on() && self.uses_node() && !checks_acls {
-            let risk = "no ACLs apply, so everybody whom the identity provider admits can read and change \
-                        everything: restrict the client at the provider, or enable ACLs";
-            self.warnings.push(risk.to_owned());
+        let lists_users = self.get("oidc.allowed.users").is_some();
+        if self.has_single_sign_on() && self.uses_node() && !checks_acls && !lists_users {
+            let text = "no ACLs apply, so the console refuses every user of single sign-on: list them in \
+                        console.oidc.allowed.users, or enable ACLs";
+            self.warnings.push(text.to_owned());
         }
         if self.names.shares_tls {
             self.separate_tls(&own);

@@ -60,6 +60,7 @@ impl Callers {
         let mut session = Session::new(&self.config, principal.clone(), clients, authorizer);
         if let Some(provider) = &self.provider {
             session.is_single_sign_on = true;
+            session.needs_acls = !provider.lists_users();
             session.may_be_privileged = provider.may_be_privileged(principal);
         }
         let session = Arc::new(session);

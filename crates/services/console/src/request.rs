@@ -208,6 +208,10 @@ impl Request {
     }
 
     async fn admit(&self) -> Outcome<()> {
+        // Some handlers never ask for the permissions. The frame around all pages must load, to show the refusal.
+        if self.session().needs_acls && !self.route.path.ends_with("/about") {
+            self.session().permissions().await?;
+        }
         let name = match (&self.resource, self.route.need) {
             (_, Need::Login | Need::Handler(_) | Need::Cluster(_)) => "",
             (Some(name), _) => name,

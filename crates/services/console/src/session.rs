@@ -48,6 +48,8 @@ pub(crate) struct Session {
     /// False for a name from single sign-on that could be that of an administrator or a service.
     pub may_be_privileged: bool,
     pub is_single_sign_on: bool,
+    /// True for single sign-on without a list of users. Every user of the provider can get such a session.
+    pub needs_acls: bool,
     /// `None` if `admin` has the user's own login, so that the brokers decide.
     authorizer: Option<Authorizer>,
     links: [Option<UserLink>; 3],
@@ -73,6 +75,7 @@ impl Session {
             cluster: cluster::Work::default(),
             may_be_privileged: true,
             is_single_sign_on: false,
+            needs_acls: false,
             authorizer,
             readable_schemas: Mutex::default(),
             has_ended: watch::Sender::new(false),
@@ -107,6 +110,14 @@ impl Session {
             return Ok(Permissions::unrestricted(SERVICE, self.principal.clone()));
         };
         let permissions = authorizer.permissions(&self.principal).await?;
+        if self.needs_acls && !permissions.is_enforced() {
+            let message = "No ACLs apply to this cluster, so single sign-on needs a list of users";
+            return Err(Failure::forbidden(message).remedy(format!(
+                "Add {} to the setting {}, or enable ACLs.",
+                self.principal.name(),
+                full_name(SERVICE, "oidc.allowed.users")
+            )));
+        }
         if !self.may_be_privileged
             && permissions.is_enforced()
             && PRIVILEGES.iter().any(|it| permissions.allows(*it, Resource::Cluster))

@@ -29,6 +29,7 @@ headwater_settings::table! {
     SCOPES = text("oidc.scopes").or("profile,email");
     CLAIM = text("oidc.principal.claim").or("sub");
     PREFIX = text("oidc.principal.prefix").or("oidc:");
+    ALLOWED = text("oidc.allowed.users");
     PRIVILEGED = text("oidc.privileged.users");
 }
 
@@ -51,6 +52,8 @@ pub(crate) struct Provider {
     scope: String,
     claim: String,
     prefix: String,
+    /// If it is empty, the ACLs alone decide.
+    allowed: Vec<String>,
     privileged: Vec<String>,
     /// `None` trusts the system's certificates.
     tls: Option<Security>,
@@ -94,7 +97,7 @@ impl Provider {
         if !given.keys().any(|name| name.starts_with("oidc.")) {
             return Ok(None);
         }
-        reject_empty(given, &[CLIENT_SECRET, CLAIM, PREFIX])?;
+        reject_empty(given, &[CLIENT_SECRET, CLAIM, PREFIX, ALLOWED])?;
         let ssl = take(given, "oidc.ssl.");
         let own = take_table(TABLE, given).map_err(ConfigError)?;
         if let Some(unknown) = given.keys().find(|name| name.starts_with("oidc.")) {
@@ -126,6 +129,8 @@ impl Provider {
                         people must not be able to choose their names at the provider";
             warnings.push(Finding::new(PREFIX.name, risk));
         }
+        let allowed = own.list(ALLOWED);
+        allowed.iter().try_for_each(|name| check_listed_name(name, prefix))?;
         let scopes = own.text(SCOPES).split([',', ' ']).filter(|it| !["", "openid"].contains(it));
         Ok(Some(Provider {
             issuer: issuer.to_owned(),
@@ -134,6 +139,7 @@ impl Provider {
             scope: std::iter::once("openid").chain(scopes).collect::<Vec<_>>().join(" "),
             claim: own.text(CLAIM).to_owned(),
             prefix: prefix.to_owned(),
+            allowed: allowed.into_iter().map(str::to_owned).collect(),
             privileged: own.list(PRIVILEGED).into_iter().map(str::to_owned).collect(),
             tls: tls.transpose().map_err(|error| plain(format!("oidc.ssl.*: {error}")))?,
             console: console.clone(),
@@ -143,6 +149,16 @@ impl Provider {
     /// The settings that decide a person's name. A change of them ends all logins.
     pub fn naming(&self) -> String {
         format!("{} {} {} {}", self.issuer, self.client_id, self.claim, self.prefix)
+    }
+
+    /// Whether the settings list the people who may log in. Otherwise a cluster needs ACLs.
+    pub fn lists_users(&self) -> bool {
+        !self.allowed.is_empty()
+    }
+
+    /// Whether a person may log in. `user` has the prefix.
+    pub(super) fn allows(&self, user: &str) -> bool {
+        !self.lists_users() || self.allowed.iter().any(|name| name == user)
     }
 
     /// Whether a person may have the permissions of an administrator or a service. Without a [`SEPARATOR`], a name
@@ -255,6 +271,12 @@ impl Provider {
         {
             return Err(Failure::forbidden(format!("The claim {claim} is not a valid user name")));
         }
+        if !self.allows(&user) {
+            let remedy = format!("Ask for your name in {}.", full_name(SERVICE, ALLOWED.name));
+            return Err(
+                Failure::forbidden(format!("{user} may not use this console")).remedy(remedy)
+            );
+        }
         Ok(user)
     }
 
@@ -345,6 +367,16 @@ fn string<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
     object.get(name)?.as_str()
 }
 
+/// Rejects an entry of [`ALLOWED`] that would match nobody.
+fn check_listed_name(name: &str, prefix: &str) -> Result<(), ConfigError> {
+    if name.contains(['*', ';']) {
+        return Err(plain(format!("{ALLOWED}: {name} is no name; list each user, with commas")));
+    }
+    let bare = name.strip_prefix("User:").unwrap_or(name);
+    let right = format!("{prefix}{}", bare.strip_prefix(prefix).unwrap_or(bare));
+    if name == right { Ok(()) } else { Err(plain(format!("{ALLOWED}: write {name} as {right}"))) }
+}
+
 /// Whether secrets may go to a URL.
 fn is_safe(url: &str, allows_loopback: bool) -> bool {
     let Ok(uri) = url.parse::<Uri>() else { return false };
@@ -402,6 +434,15 @@ mod tests {
         assert!(by_email.user(&claims(json!(false))).is_err());
         assert!(by_email.user(&claims(json!("false"))).is_err());
         assert!(by_email.user(&json!({"sub": "alice"})).is_err());
+    }
+
+    #[test]
+    fn a_list_of_users_admits_nobody_else() {
+        let listing = Provider { allowed: vec!["sso:alice".to_owned()], ..provider("sub", "sso:") };
+        assert_eq!(listing.user(&json!({"sub": "alice"})).unwrap(), "sso:alice");
+        for name in ["bob", "Alice", "sso:alice"] {
+            assert!(listing.user(&json!({"sub": name})).is_err(), "{name}");
+        }
     }
 
     #[test]

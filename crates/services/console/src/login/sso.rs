@@ -121,7 +121,7 @@ impl SingleSignOn {
 
     fn tickets(&self, headers: &HeaderMap) -> Vec<Ticket> {
         let mut tickets: Vec<Ticket> = self.logins.read(headers);
-        tickets.retain(|it| self.allows(it.id));
+        tickets.retain(|it| self.allows(it.id) && self.provider.allows(&it.user));
         tickets
     }
 
