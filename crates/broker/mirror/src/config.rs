@@ -152,18 +152,18 @@ struct Filter {
 
 impl Filter {
     fn parse(settings: &MirrorSettings, kind: &str) -> Result<Self, String> {
-        let patterns = |name: String| -> Result<Vec<Regex>, String> {
+        let compiled = |name: String| -> Result<Vec<Regex>, String> {
             let compile = |pattern: &str| {
                 // Compile the bare pattern first, so that `a)|(b` cannot escape the anchors.
                 let whole =
                     Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
                 whole.map_err(|_| format!("{name}: '{pattern}' is not a regular expression"))
             };
-            split(settings.get(&name).unwrap_or_default()).into_iter().map(compile).collect()
+            patterns(settings, &name).into_iter().map(compile).collect()
         };
         Ok(Self {
-            include: patterns(format!("{kind}.include"))?,
-            exclude: patterns(format!("{kind}.exclude"))?,
+            include: compiled(format!("{kind}.include"))?,
+            exclude: compiled(format!("{kind}.exclude"))?,
         })
     }
 
@@ -171,6 +171,11 @@ impl Filter {
         let matches = |patterns: &[Regex]| patterns.iter().any(|pattern| pattern.is_match(name));
         (self.include.is_empty() || matches(&self.include)) && !matches(&self.exclude)
     }
+}
+
+/// The regular expressions in a setting such as `topics.include`.
+pub(super) fn patterns<'a>(settings: &'a MirrorSettings, name: &str) -> Vec<&'a str> {
+    split(settings.get(name).unwrap_or_default())
 }
 
 /// Splits at each comma that is neither escaped nor inside braces or brackets.

@@ -23,3 +23,4 @@ mod settings;
 mod shares;
 pub mod support;
 mod unused;
+mod visibility;

@@ -27,6 +27,7 @@ mod takeover;
 mod topics;
 mod unused;
 mod verify;
+mod visibility;
 
 pub(super) use compare::{CopyOutcomes, Depth, compare_copies};
 pub(super) use probe::probe;
@@ -280,6 +281,9 @@ impl Task {
         if !is_stopping || age_ms.is_none_or(|age_ms| age_ms >= SETTINGS_INTERVAL_MS) {
             self.settings_findings = Findings::default();
             pass.copy_settings(&copying, &mut self.settings_findings).await;
+            if pass.mirror.state != MirrorState::Stopped {
+                visibility::check(pass, Some(listing), &mut self.settings_findings).await;
+            }
             self.stray_producers.check(pass, listing, &mut self.settings_findings).await;
             groups::watch_stopped(pass, &mut self.settings_findings).await;
             self.stray_jobs.check_stopped(pass, listing, &mut self.settings_findings).await;

@@ -5,7 +5,7 @@ use super::takeover::{self, Verdict};
 use super::topics::{self, TopicAction};
 use super::{
     Pass, brokers, cluster_id, configs, fence, group_configs, offsets, recovery, security,
-    split_outcomes, unused,
+    split_outcomes, unused, visibility,
 };
 use crate::addresses::KnownBrokers;
 use crate::config::{Config, connect, connect_locally};
@@ -126,6 +126,7 @@ pub(crate) async fn probe(
     }
     let names: Vec<String> = listing.keys().cloned().collect();
     check_reading(&pass, names.clone(), &mut findings).await;
+    visibility::check(&pass, Some(&listing), &mut findings).await;
     configs::read(&pass, names, true, &mut findings).await;
     let none = Arc::default();
     offsets::read_source(&pass, &none, false, &mut findings).await;

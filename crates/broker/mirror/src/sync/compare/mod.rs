@@ -13,7 +13,7 @@ pub(crate) use copies::{CopyOutcomes, Depth, compare_copies};
 use super::ends::{self, Bound, EndOffsets};
 use super::findings::{Findings, Side};
 use super::topics::{self, Listing};
-use super::{Pass, configs, group_configs, missed, offsets, security};
+use super::{Pass, configs, group_configs, missed, offsets, security, visibility};
 use headwater_client::admin::PartitionKey;
 use headwater_metadata::config::{Layers, TopicConfig};
 use headwater_metadata::extension::{MirrorState, MirrorTopic};
@@ -125,6 +125,7 @@ async fn compare_topics(
             topics::report_uncopied(topic, findings);
         }
     }
+    visibility::check(pass, scope.topics.is_none().then_some(&listing), findings).await;
     let is_chosen = |name: &String| scope.topics.as_ref().is_none_or(|all| all.contains(name));
     let mut entries = Vec::new();
     for entry in image.topics_of_mirror(&pass.mirror.name).filter(|entry| is_chosen(&entry.name)) {
