@@ -93,6 +93,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     limit_memory(&server, Servers::Broker);
     if arguments.check {
         security_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        headwater_service::refuse_ineffective_settings().map_err(bad)?;
         greeting::checked(&server, &check_folders(&server).map_err(bad)?);
         return Ok(Outcome::Stopped);
     }

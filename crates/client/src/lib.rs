@@ -39,7 +39,7 @@ pub use headwater_protocol::records::CompressionError;
 pub use headwater_protocol::wire::Str;
 pub use headwater_protocol::{ApiKey, Request};
 pub use headwater_security::acl;
-pub use headwater_types::properties::BadEscape;
+pub use headwater_types::properties::{BadEscape, Repeat};
 pub use headwater_types::{
     BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, ProducerId, TopicId, Uuid,
 };
@@ -60,7 +60,7 @@ pub mod internal {
         latency::Latency,
         librdkafka::LibrdkafkaSettings,
         meter::BrokerMeter,
-        names,
+        names, properties_text,
         record_writer::{RecordWriter, WriteFailure},
     };
     #[cfg(feature = "tls")]

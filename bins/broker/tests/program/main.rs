@@ -154,7 +154,9 @@ fn check_looks_at_everything_and_starts_nothing() {
 
     std::fs::write(&file, "num.partition=4\n").unwrap();
     let check = ["--config", "server.properties", "--check"];
-    assert_eq!(code(&run(folder.path(), &check)), 0, "a start would only warn");
+    let misspelt = run(folder.path(), &check);
+    let said = stderr(&misspelt);
+    assert!(code(&misspelt) == 2 && said.contains("a server starts with these settings"), "{said}");
     let strict = run(folder.path(), &[&check[..], &["--strict"]].concat());
     assert_eq!(code(&strict), 2);
     assert_eq!(
@@ -343,8 +345,11 @@ fn http(running: &Running, method: &str, path: &str, body: &str) -> (u16, String
     let address = metrics.split("http://").nth(1).unwrap().split('/').next().unwrap();
     let mut stream = std::net::TcpStream::connect(address).unwrap();
     let length = body.len();
-    write!(stream, "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{body}")
-        .unwrap();
+    write!(
+        stream,
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
+    )
+    .unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();

@@ -292,6 +292,21 @@ fn with_single_sign_on_the_console_connects_as_the_node_and_applies_each_users_a
     );
     let (code, said) = finish(&mut node(&folder, &open, "--check"));
     assert!(code == 0 && said.contains("no ACLs apply"), "{said}");
+    // Without ACLs only the listed users get in. The shared key keeps the cookie valid across restarts.
+    let mut cookie = None;
+    for (listed, status) in [("", 403), ("oidc:dave,oidc:carol", 200), ("oidc:dave", 401)] {
+        let setting = if listed.is_empty() { "" } else { "console.oidc.allowed.users=" };
+        let lines = format!("{open}\n{setting}{listed}");
+        let mut all = Running::start(&mut node(&folder, &lines, "--without connect,sql,rest"));
+        let console = all.after("console   listens on  http://");
+        let cookie = cookie.get_or_insert_with(|| oidc::log_in(&console, "carol"));
+        for name in ["topics.list", "cluster.id", "schemas.list"] {
+            let (found, text) = ask(&console, &format!("POST /api/{name}"), cookie, "{}");
+            assert_eq!(found, status, "{listed} {name}: {text}");
+            assert_eq!(text.contains("console.oidc.allowed.users"), status == 403, "{text}");
+        }
+        assert_eq!(all.stop().0, 0);
+    }
 
     let lines = format!("{open}\n{ACLS}\nsuper.users=User:node;User:oidc:carol");
     let mut all = Running::start(&mut node(&folder, &lines, "--without connect,sql,rest"));
@@ -416,9 +431,13 @@ fn a_check_rejects_what_a_start_would() {
     let sasl = "listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-512";
     let authority = Authority::new("ca", SystemTime::now()).unwrap();
     write(&folder, "node.pem", &authority.issue("node", &["localhost"]).unwrap().key_store());
-    // The services cannot take the system's authorities as a login.
-    let tls =
+    write(&folder, "ca.pem", authority.certificate());
+    let trusts_all =
         "listeners=SSL://localhost:0\nssl.keystore.location=node.pem\nssl.client.auth=required";
+    // The broker takes certificates as a login, and the services do not.
+    let tls = format!(
+        "{trusts_all}\nssl.truststore.location=ca.pem\nservices.ssl.client.authentication=NONE"
+    );
     let with_acls =
         format!("{tls}\n{ACLS}\nsuper.users=User:CN=node\nallow.everyone.if.no.acl.found=true");
     for (lines, expected) in [
@@ -429,7 +448,8 @@ fn a_check_rejects_what_a_start_would() {
         ("sql.port=1\nrest.port=1", "rest: sql listens on the port 1"),
         ("sql.ksql.schema.registry.ssl.truststore.location=a", "sql: ksql.schema.registry"),
         (sasl, "listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config"),
-        (tls, "a way around"),
+        (trusts_all, "set ssl.truststore.location"),
+        (tls.as_str(), "a way around"),
         (with_acls.as_str(), "a way around"),
     ] {
         let (code, said) = finish(&mut node(&folder, lines, "--check"));
@@ -461,9 +481,12 @@ fn keys_for_other_programs_stay_without_effect() {
         "rest.port=8083\nrest.extension.classes=a.B\nconnect.protocol=eager\nconsole.colour=no
         sql.ssl.mode=require\nconnect.sasl.user=a\nrest.client.ssl.enabled=true";
     let (code, said) = check(lines, "");
-    assert_eq!((code, said.matches("unknown configuration key").count()), (0, 7), "{said}");
+    // Each is logged, and then refused by the check alone.
+    assert_eq!((code, said.matches("unknown configuration key").count()), (2, 14), "{said}");
+    assert!(said.contains("a server starts with these settings"), "{said}");
     let (code, said) = check("sql.password=${vault:a:b}\nregistry.token=a${env:B}", "");
-    assert_eq!((code, said.matches("unknown and ignored").count()), (0, 2), "{said}");
+    assert_eq!((code, said.matches("unknown and ignored").count()), (2, 4), "{said}");
+    assert!(said.contains("a server starts with these settings"), "{said}");
     // In these cases the key is meant for the service.
     for (lines, options) in [
         ("sql.ssl.mode=require\nservices.idle.timeout.ms=1", ""),

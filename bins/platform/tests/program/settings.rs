@@ -79,10 +79,9 @@ fn each_service_takes_secrets_from_providers_hides_them_and_warns_of_a_misspelle
             assert!(!said.contains("hunter2"), "{part}: {said}");
             (code, said)
         };
-        let (code, said) = check("listeners=${file:secrets:listeners}\nlistenres=a");
+        let (code, said) = check("listeners=${file:secrets:listeners}");
         assert!(code == 0 && said.contains("listeners http://localhost:7"), "{part}: {said}");
-        let warning = "listenres: it is unknown and ignored; did you mean listeners?";
-        assert!(said.contains(warning) && said.matches("unknown").count() == 1, "{part}: {said}");
+        assert!(!said.contains("unknown"), "{part}: {said}");
         // The error about a wrong number quotes its value.
         let wrong = "idle.timeout.ms: '[hidden]' is not a whole number";
         for (value, expected) in [
@@ -154,6 +153,60 @@ fn an_error_in_the_settings_of_an_embedded_service_names_their_prefix() {
         let alone = said(&format!("{part} --set idle.timeout.ms=soon"));
         assert!(alone.contains("'soon'") && !alone.contains(&hint), "{alone}");
     }
+}
+
+#[test]
+fn a_check_refuses_the_near_misses_in_each_servers_file() {
+    let folder = TempDir::new().unwrap();
+    for (part, own) in [
+        ("broker", "broker.rack"),
+        ("registry", "schema.registry.group.id"),
+        ("connect", "group.id"),
+        ("sql", "ksql.hidden.topics"),
+        ("rest", "host.name"),
+        ("console", "host.name"),
+    ] {
+        let check = |lines: String, options: &str| {
+            std::fs::write(folder.path().join("f"), lines).unwrap();
+            let file = if part == "broker" { "--config f" } else { "f" };
+            finish(&mut program(&folder, &format!("{part} {file} --check {options}")))
+        };
+        let stock = format!("{own}=a\n{own}=a\nconfluent.support.metrics.enable=false");
+        let (code, said) = check(stock, &format!("--set {own}=b"));
+        assert_eq!(code, 0, "{part}: {said}");
+        let wrong = format!("{own}=a\n{own}=b # note\n{own}s=a\nretention.ms=1\ntopics=a");
+        let (code, said) = check(wrong, "");
+        let refusal = said.split_once("headwater-platform: ").unwrap_or_default().1;
+        let typo = format!("did you mean {own}?");
+        for text in
+            ["in lines 1 and 2", "put a comment on its own line", &typo, "retention.ms", " topics"]
+        {
+            assert!(code == 2 && refusal.contains(text), "{part}: {text}: {said}");
+        }
+        let (code, said) = check(String::new(), &format!("--set {own}=a --set {own}=b"));
+        assert!(code == 2 && said.contains(&format!("--set: {own} has two values")), "{said}");
+    }
+}
+
+#[test]
+fn a_file_with_ineffective_settings_starts_also_under_systemd_and_says_so() {
+    let folder = TempDir::new().unwrap();
+    let lines = "num.partitions=2\nnum.partitions=3\nregistry.listenres=a";
+    std::fs::write(folder.path().join("f"), lines).unwrap();
+    let line =
+        format!("{BROKER} --registry-listen 0 --without connect,sql,rest,console --config f");
+    let mut unit = std::process::Command::new("sh");
+    unit.current_dir(&folder).env("INVOCATION_ID", "1");
+    unit.args(["-c", r#"SYSTEMD_EXEC_PID=$$ exec "$0" --config f --check"#]);
+    let (code, said) = finish(unit.arg(program(&folder, "").get_program()));
+    assert_eq!(code, 0, "{said}");
+    assert_eq!(finish(program(&folder, &line).arg("--check").env("INVOCATION_ID", "1")).0, 2);
+
+    let mut node = Running::start(&mut program(&folder, &line));
+    let (status, text) = ask(&node.registry(), "GET /readyz", "", "");
+    assert!(status == 200 && text.contains("ineffective_settings: "), "{text}");
+    let (code, said) = node.stop();
+    assert_eq!(code, 0, "{said}");
 }
 
 #[test]

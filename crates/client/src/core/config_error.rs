@@ -3,7 +3,7 @@
 use super::address::AddressError;
 use super::setting_names::suggest_setting;
 use headwater_protocol::records::CompressionError;
-use headwater_types::properties::BadEscape;
+use headwater_types::properties::{BadEscape, Repeat, TextError};
 
 /// An invalid client configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,6 +50,9 @@ pub enum ConfigError {
     /// The text is not a valid properties file.
     #[error("{0}")]
     Text(#[from] BadEscape),
+    /// The text gives a setting two different values.
+    #[error("{0}")]
+    Repeated(Repeat),
     /// The client was created outside a tokio runtime.
     #[error(
         "there is no tokio runtime: make the client within one, or take BlockingProducer or BlockingConsumer"
@@ -71,6 +74,15 @@ pub enum ConfigError {
         /// The setting and its problem, without any secret.
         reason: String,
     },
+}
+
+impl From<TextError> for ConfigError {
+    fn from(error: TextError) -> Self {
+        match error {
+            TextError::Escape(escape) => Self::Text(escape),
+            TextError::Repeat(repeat) => Self::Repeated(repeat),
+        }
+    }
 }
 
 impl ConfigError {

@@ -28,5 +28,5 @@ pub use blocking::BlockingAdminClient;
 pub use client::Client;
 pub use connection::{Connection, Pending};
 pub use own_runtime::OwnRuntime;
-pub use security::{OAuthToken, Security, read_properties};
+pub use security::{OAuthToken, Security, properties_text, read_properties};
 pub use transport::{ConnectFuture, Streams, TcpTransport, Transport};

@@ -1,5 +1,6 @@
 //! One row of a table of settings.
 
+use crate::Syntax;
 use std::fmt;
 
 /// The type of a setting, by Kafka's names.
@@ -31,6 +32,8 @@ pub struct Setting {
     pub name: &'static str,
     /// The type.
     pub kind: Kind,
+    /// The meaning of its text. A new config with a value that does not fit it is refused.
+    pub syntax: Syntax,
     /// One or two sentences for the manual and for forms.
     pub doc: &'static str,
     /// The value where none is given.
@@ -59,6 +62,7 @@ impl Setting {
         Self {
             name,
             kind,
+            syntax: Syntax::Plain,
             doc,
             default: None,
             is_required: false,
@@ -103,6 +107,11 @@ impl Setting {
     /// Sets [`is_required`](Self::is_required).
     pub const fn required(self) -> Self {
         Self { is_required: true, ..self }
+    }
+
+    /// Sets [`syntax`](Self::syntax).
+    pub const fn of(self, syntax: Syntax) -> Self {
+        Self { syntax, ..self }
     }
 
     /// Sets [`choices`](Self::choices).

@@ -1,6 +1,7 @@
 //! A config, checked against a table.
 
 use crate::setting::{Kind, Setting, star_in};
+use crate::syntax::{self, Syntax};
 use headwater_types::nearest;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -19,12 +20,25 @@ pub struct Finding {
     pub name: String,
     /// One sentence, with the fix if there is one.
     pub message: String,
+    /// The setting is valid, but does not do what it says. New input with such a setting is refused.
+    pub is_ineffective: bool,
 }
 
 impl Finding {
     /// A finding about the setting `name`.
     pub fn new(name: impl Into<String>, message: impl Display) -> Self {
-        Self { name: name.into(), message: message.to_string() }
+        Self { name: name.into(), message: message.to_string(), is_ineffective: false }
+    }
+
+    /// The same, with [`is_ineffective`](Self::is_ineffective).
+    pub fn ineffective(name: impl Into<String>, message: impl Display) -> Self {
+        Self { is_ineffective: true, ..Self::new(name, message) }
+    }
+
+    /// The same finding with `prefix` before the setting's name.
+    #[must_use]
+    pub fn below(self, prefix: &str) -> Self {
+        Self { name: format!("{prefix}{}", self.name), ..self }
     }
 }
 
@@ -65,7 +79,32 @@ impl Settings {
         if findings.is_empty() { Ok(settings) } else { Err(findings) }
     }
 
-    /// A warning for each name that the table does not have, with the nearest that it has.
+    /// A finding for each valid value that takes no effect: it does not fit its [`Syntax`], or another name of its
+    /// setting has a different value.
+    pub fn ineffective(table: &[Setting], given: &Properties) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for setting in table.iter().filter(|it| !it.is_ignored && !it.is_refused) {
+            let mut firsts = BTreeMap::new();
+            for pattern in setting.names() {
+                for (name, value) in given.iter().filter(|(_, value)| !value.trim().is_empty()) {
+                    let Some(star) = star_in(pattern, name) else { continue };
+                    let Ok(value) = setting.check(value) else { continue };
+                    if let Err(rule) = syntax::check(setting, &value) {
+                        findings.push(Finding::ineffective(name, rule));
+                    }
+                    let (first, first_value) =
+                        firsts.entry(star).or_insert_with(|| (name, value.clone()));
+                    if *first_value != value {
+                        let rule = format!("it is another name of {first}; give only one of them");
+                        findings.push(Finding::ineffective(name, rule));
+                    }
+                }
+            }
+        }
+        findings
+    }
+
+    /// A finding for each name that the table does not have, with the nearest that it has.
     pub fn unknown<'a>(
         table: &[Setting],
         names: impl IntoIterator<Item = &'a str>,
@@ -75,10 +114,11 @@ impl Settings {
             name,
             table.iter().filter(|it| !it.is_ignored).map(|it| it.name),
         ) {
-            Some(near) => {
-                Finding::new(name, format_args!("it is unknown and ignored; did you mean {near}?"))
-            }
-            None => Finding::new(name, "it is unknown and ignored"),
+            Some(near) => Finding::ineffective(
+                name,
+                format_args!("it is unknown and ignored; did you mean {near}?"),
+            ),
+            None => Finding::ineffective(name, "it is unknown and ignored"),
         };
         unknown.map(warn).collect()
     }
@@ -115,9 +155,13 @@ impl Settings {
         self.value(setting).map(Duration::from_millis)
     }
 
-    /// The texts between the commas.
+    /// The texts between the commas. A name with a space loses its backticks.
     pub fn list(&self, setting: Setting) -> Vec<&str> {
-        crate::table::list(self.text(setting)).collect()
+        let items = crate::table::list(self.text(setting));
+        match setting.syntax {
+            Syntax::Name | Syntax::Wildcard => items.map(syntax::unquoted).collect(),
+            _ => items.collect(),
+        }
     }
 
     /// The values of a setting with a `*`, each after the text for which the `*` stands.
@@ -188,6 +232,19 @@ mod tests {
         let findings = parse(&[("port", "65536"), ("mode", "x"), ("mask", "a.b")]).unwrap_err();
         let names: Vec<_> = findings.iter().map(|finding| finding.name.as_str()).collect();
         assert_eq!(names, ["host", "port", "mode", "mask"]);
+    }
+
+    #[test]
+    fn a_comment_and_a_second_name_with_another_value_are_ineffective() {
+        let names = |given: [(&str, &str); 2]| {
+            let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            Vec::from_iter(
+                Settings::ineffective(&TABLE, &given.into()).into_iter().map(|it| it.name),
+            )
+        };
+        assert!(names([("host", "a"), ("hostname", "a ")]).is_empty());
+        assert_eq!(names([("host", "a"), ("hostname", "b")]), ["hostname"]);
+        assert_eq!(names([("cut.to.5.chars", "a # b"), ("password", "a # b")]), ["cut.to.5.chars"]);
     }
 
     #[test]

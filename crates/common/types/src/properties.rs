@@ -5,12 +5,17 @@
 //! `\uXXXX` and `\` before any other character are escapes, in keys too. Values keep their trailing
 //! white space here; a config's type trims it later.
 //!
+//! Java keeps the last value of a repeated key, and drops the others in silence. [`repeats`] finds such keys in any
+//! format. A reader refuses them, as [`pairs`] does, or reports them.
+//!
 //! ```
 //! let entries = headwater_types::properties::parse("linger.ms = 20\n# not this\n")?;
 //! assert_eq!((entries[0].key.as_str(), entries[0].value.as_str()), ("linger.ms", "20"));
 //! # Ok::<(), headwater_types::properties::BadEscape>(())
 //! ```
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -39,6 +44,70 @@ impl std::fmt::Display for BadEscape {
 }
 
 impl std::error::Error for BadEscape {}
+
+/// A key that has two different values. It holds neither, because they may be secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Repeat {
+    /// The key.
+    pub key: String,
+    /// The lines of the two values, if the source has lines.
+    pub lines: Option<(usize, usize)>,
+}
+
+impl fmt::Display for Repeat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} has two values", self.key)?;
+        match self.lines {
+            Some((first, second)) if first == second => write!(f, ", both in line {first}")?,
+            Some((first, second)) => write!(f, ", in lines {first} and {second}")?,
+            None => {}
+        }
+        f.write_str("; give it once, with commas between the items of a list")
+    }
+}
+
+impl std::error::Error for Repeat {}
+
+/// The reason why [`pairs`] refuses a text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TextError {
+    /// The text has an invalid escape.
+    Escape(BadEscape),
+    /// A key has two different values.
+    Repeat(Repeat),
+}
+
+/// Finds each value that replaces a different one of the same key. An item is a key, its value and its line.
+pub fn repeats<'a>(
+    items: impl IntoIterator<Item = (&'a str, &'a str, Option<usize>)>,
+) -> Vec<Repeat> {
+    let (mut seen, mut found) = (BTreeMap::new(), Vec::new());
+    for (key, value, line) in items {
+        if let Some((earlier, earlier_line)) = seen.insert(key, (value, line))
+            && earlier.trim() != value.trim()
+        {
+            found.push(Repeat { key: key.to_owned(), lines: earlier_line.zip(line) });
+        }
+    }
+    found
+}
+
+/// [`repeats`] for the entries of a file.
+pub fn repeated_entries(entries: &[Entry]) -> Vec<Repeat> {
+    repeats(entries.iter().map(|it| (it.key.as_str(), it.value.as_str(), Some(it.line))))
+}
+
+/// Returns all keys with their values, in order.
+///
+/// # Errors
+/// The text has an invalid escape, or a key has two different values.
+pub fn pairs(text: &str) -> Result<Vec<(String, String)>, TextError> {
+    let entries = parse(text).map_err(TextError::Escape)?;
+    match repeated_entries(&entries).into_iter().next() {
+        Some(repeat) => Err(TextError::Repeat(repeat)),
+        None => Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect()),
+    }
+}
 
 /// Returns all entries in order. A duplicate key is returned twice, and the later entry wins.
 ///
@@ -162,7 +231,16 @@ mod tests {
     use super::*;
 
     fn pairs(text: &str) -> Vec<(String, String)> {
-        parse(text).unwrap().into_iter().map(|e| (e.key, e.value)).collect()
+        super::pairs(text).unwrap()
+    }
+
+    #[test]
+    fn a_key_may_repeat_only_with_the_same_value() {
+        assert_eq!(pairs("a=1\nb=2\na = 1 ").len(), 3);
+        let repeat = Repeat { key: "a".into(), lines: Some((1, 4)) };
+        assert!(repeat.to_string().starts_with("a has two values, in lines 1 and 4;"));
+        assert_eq!(super::pairs("a=1\nb=2\n\na="), Err(TextError::Repeat(repeat)));
+        assert_eq!(repeats([("a", "1", None), ("a", "2", None), ("a", "3", None)]).len(), 2);
     }
 
     fn one(text: &str) -> (String, String) {

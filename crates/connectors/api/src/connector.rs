@@ -12,6 +12,12 @@ pub trait Connector: Send + Sync + 'static {
     /// Its own settings. The table gives parsing, `validate` and the manual.
     fn settings(&self) -> &'static [Setting];
 
+    /// Whether the table has every setting that the connector reads. The worker then refuses a new config with any
+    /// other name. Otherwise it only warns, and the connector finds the value in [`Settings::given`].
+    fn declares_all_settings(&self) -> bool {
+        false
+    }
+
     /// Checks what the table cannot. It may log in to the other system, and then names each missing right.
     async fn validate(&self, _settings: &Settings) -> Vec<Finding> {
         Vec::new()

@@ -1,6 +1,7 @@
 //! Reads a connector's config from JSON or from a properties file.
 
 use crate::Properties;
+use headwater_types::properties::{self, Repeat};
 use headwater_types::text;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -31,28 +32,22 @@ impl Definition {
     /// Reads a properties file, a JSON object of settings, or the body of `POST /connectors`.
     ///
     /// # Errors
-    /// The text is none of these.
+    /// The text is none of these, or it gives a setting two different values.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let text = text.trim_start_matches('\u{feff}');
-        if text.trim_start().starts_with(['{', '[']) {
-            return Self::from_json(text);
-        }
-        let entries = headwater_types::properties::parse(text).map_err(|it| it.to_string())?;
-        let config: Properties = entries.into_iter().map(|it| (it.key, it.value)).collect();
-        if !config.contains_key("connector.class") {
-            return Err(match text.lines().any(|line| line.trim_start().starts_with('{')) {
-                true => "JSON allows no comment or other text before its first {".to_owned(),
-                false => "it has no line connector.class=..., and is no JSON object".to_owned(),
-            });
-        }
-        Self::named(config, None, None)
+        let (definition, repeats) = parse_with_repeats(text)?;
+        refuse(&repeats).map(|()| definition)
     }
 
     /// Reads a JSON object of settings, or one with the members `name`, `config` and `initial_state`.
     ///
     /// # Errors
-    /// The text is no such object, a value is null, or the two names differ.
+    /// The text is no such object, a value is null, a setting has two different values, or the two names differ.
     pub fn from_json(text: &str) -> Result<Self, String> {
+        refuse(&json_repeats(text))?;
+        Self::from_last_members(text)
+    }
+
+    fn from_last_members(text: &str) -> Result<Self, String> {
         let members = members(text)?;
         let Some(config) = members.get("config").filter(|it| it.get().starts_with('{')) else {
             return Self::named(Self::settings(text)?, None, None);
@@ -116,6 +111,72 @@ impl Definition {
     }
 }
 
+/// [`Definition::parse`] for a file that must start a worker. The last value of a repeated setting wins.
+///
+/// # Errors
+/// The text is neither a properties file nor a JSON object.
+pub fn parse_with_repeats(text: &str) -> Result<(Definition, Vec<Repeat>), String> {
+    let text = text.trim_start_matches('\u{feff}');
+    if text.trim_start().starts_with(['{', '[']) {
+        return Ok((Definition::from_last_members(text)?, json_repeats(text)));
+    }
+    let entries = properties::parse(text).map_err(|it| it.to_string())?;
+    let repeats = properties::repeated_entries(&entries);
+    let config: Properties = entries.into_iter().map(|it| (it.key, it.value)).collect();
+    if !config.contains_key("connector.class") {
+        return Err(match text.lines().any(|line| line.trim_start().starts_with('{')) {
+            true => "JSON allows no comment or other text before its first {".to_owned(),
+            false => "it has no line connector.class=..., and is no JSON object".to_owned(),
+        });
+    }
+    Ok((Definition::named(config, None, None)?, repeats))
+}
+
+/// The members of a JSON object, and of the object in its `config`, that have two different values.
+pub fn json_repeats(text: &str) -> Vec<Repeat> {
+    let outer = all_members(text);
+    let configs = outer.iter().filter(|(name, _)| name == "config");
+    let mut objects = Vec::from_iter(configs.map(|(_, config)| all_members(config.get())));
+    objects.push(outer);
+    let breaks = Vec::from_iter(text.match_indices('\n').map(|(at, _)| text.as_ptr().addr() + at));
+    // Each value is a slice of the text.
+    let line = |value: &str| 1 + breaks.partition_point(|at| *at < value.as_ptr().addr());
+    let mut repeats = Vec::new();
+    for members in &objects {
+        let items = members.iter().map(|(name, value)| (name.as_str(), value.get()));
+        let items = items.map(|(name, value)| (name, value.trim_matches('"'), Some(line(value))));
+        repeats.extend(properties::repeats(items));
+    }
+    repeats
+}
+
+/// The members of a JSON object in their order, or none if the text is no object. A map would drop the repeated ones.
+fn all_members(text: &str) -> Vec<(String, &RawValue)> {
+    let mut members = Vec::new();
+    let mut rest = text.trim_start().strip_prefix('{');
+    while let Some((name, value, after)) = rest.and_then(first_member) {
+        members.push((name, value));
+        rest = after.strip_prefix(',');
+    }
+    members
+}
+
+fn first_member(text: &str) -> Option<(String, &RawValue, &str)> {
+    let (name, rest) = first_value(text)?;
+    let (value, rest) = first_value(rest.strip_prefix(':')?)?;
+    Some((serde_json::from_str(name.get()).ok()?, value, rest))
+}
+
+fn first_value(text: &str) -> Option<(&RawValue, &str)> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
+    let value = values.next()?.ok()?;
+    Some((value, text.get(values.byte_offset()..)?.trim_start()))
+}
+
+fn refuse(repeats: &[Repeat]) -> Result<(), String> {
+    repeats.first().map_or(Ok(()), |repeat| Err(repeat.to_string()))
+}
+
 fn members(text: &str) -> Result<Members<'_>, String> {
     serde_json::from_str(text).map_err(|error| match error.is_data() {
         // The text of such an error would quote the value.
@@ -170,6 +231,9 @@ mod tests {
             ("{\"a\": 1,\n}", "line 2"),
             (r#"{"topics": ["a"]}"#, "topics must be a string"),
             (r#"{"a": null}"#, "a is null"),
+            ("connector.class=C\na=1\n\na=2", "a has two values, in lines 2 and 4"),
+            (r#"{"a": 1, "b": true, "\u0061": 2}"#, "a has two values, both in line 1"),
+            ("{\"config\": {\n\"a\": \"x\",\n\"a\": \"y\"}}", "a has two values, in lines 2 and 3"),
             (r#"{"name": "a", "config": {"name": "b"}}"#, "the name in config is b"),
             (r#"{"config": {}, "table.exclude.list": "a"}"#, "move it into config"),
             (r#"{"config": {}, "initial_state": "asleep"}"#, "initial_state"),

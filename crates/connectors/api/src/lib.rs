@@ -46,6 +46,7 @@
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![warn(missing_docs)]
 
+mod address;
 mod adjustment;
 mod connector;
 mod definition;
@@ -56,7 +57,9 @@ mod gaps;
 /// Items for Headwater's own connectors and its worker. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::address::is_public;
     pub use crate::adjustment::Adjustment;
+    pub use crate::definition::{json_repeats, parse_with_repeats};
     pub use crate::folders::Folders;
     pub use crate::gaps::{Loss, Notice, Verify};
     pub use crate::ownership::{
@@ -94,7 +97,7 @@ pub use connector::Connector;
 pub use definition::Definition;
 pub use error::Error;
 pub use headwater_formats as formats;
-pub use headwater_settings::{Finding, Kind, Properties, Setting, Settings};
+pub use headwater_settings::{Finding, Kind, Properties, Setting, Settings, Syntax};
 pub use position::{SinkPosition, SinkStart, StartReason};
 pub use progress::Progress;
 pub use record::{Data, Header, Origin, Record};

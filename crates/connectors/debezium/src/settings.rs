@@ -1,12 +1,12 @@
 //! The settings that all of Debezium's sources for tables have.
 
 use crate::filter::{Filter, Patterns};
-use crate::mask::Masks;
+use crate::mask::{Mask, Masks};
 use crate::modes::{BinaryMode, DecimalMode, TimeMode};
 use crate::names::{self, Adjustment};
 use bytestring::ByteString;
 use headwater_connector::internal::Needed;
-use headwater_connector::{Finding, Kind, Setting, Settings};
+use headwater_connector::{Finding, Kind, Setting, Settings, Syntax};
 use std::time::Duration;
 
 const ADJUSTMENTS: &[&str] = &["none", "avro", "avro_unicode"];
@@ -16,41 +16,48 @@ pub(crate) const PREFIX: Setting = Setting::text(
     "The first part of each topic's name. The offsets are stored under it.",
 )
 .required()
-.also(&["database.server.name"]);
+.also(&["database.server.name"])
+.of(Syntax::TopicPart);
 const DELIMITER: Setting =
-    Setting::text("topic.delimiter", "The text between the parts of a topic's name.").or(".");
+    Setting::text("topic.delimiter", "The text between the parts of a topic's name.")
+        .or(".")
+        .of(Syntax::TopicPart);
 const TABLE_INCLUDE: Setting = Setting::list(
     "table.include.list",
     "Regular expressions for the `schema.table` names to capture.",
 )
-.also(&["table.whitelist"]);
+.also(&["table.whitelist"])
+.of(Syntax::Pattern);
 const TABLE_EXCLUDE: Setting = Setting::list(
     "table.exclude.list",
     "Regular expressions for the `schema.table` names to leave out.",
 )
-.also(&["table.blacklist"]);
+.also(&["table.blacklist"])
+.of(Syntax::Pattern);
 const COLUMN_INCLUDE: Setting = Setting::list(
     "column.include.list",
-    "Regular expressions for the `schema.table.column` names that values have.",
+    "Regular expressions for the `schema.table.column` names that records have. It needs the columns of the key, unless they are hashed.",
 )
-.also(&["column.whitelist"]);
-const COLUMN_EXCLUDE: Setting = Setting::list(
+.also(&["column.whitelist"]).of(Syntax::Pattern);
+pub(super) const COLUMN_EXCLUDE: Setting = Setting::list(
     "column.exclude.list",
-    "Regular expressions for the `schema.table.column` names that values lack. Keys keep their columns.",
+    "Regular expressions for the `schema.table.column` names that values lack. A column of the key must also be hashed.",
 )
-.also(&["column.blacklist"]);
+.also(&["column.blacklist"]).of(Syntax::Pattern);
 pub(super) const MASK: Setting = Setting::list(
     "column.mask.with.*.chars",
-    "The text columns whose values become so many asterisks. Keys are not masked.",
-);
+    "The text columns whose values become so many asterisks. A column of the key is refused.",
+)
+.of(Syntax::Pattern);
 pub(super) const HASH: Setting = Setting::list(
     "column.mask.hash.*",
-    "The text columns whose values become a hash. The name continues with `[v2.]ALGORITHM.with.salt.SALT`.",
-);
+    "The text columns whose values become a hash, also in keys. The name continues with `[v2.]ALGORITHM.with.salt.SALT`.",
+).of(Syntax::Pattern);
 pub(super) const TRUNCATE: Setting = Setting::list(
     "column.truncate.to.*.chars",
-    "The columns whose texts or bytes are cut to this length.",
-);
+    "The columns whose texts or bytes are cut to this length. A column of the key is refused.",
+)
+.of(Syntax::Pattern);
 const KEY_COLUMNS: Setting = Setting::text(
     "message.key.columns",
     "Keys other than the primary key, as in `public.orders:shop,number;public.logs:id`.",
@@ -75,7 +82,8 @@ const DDL_ROWS_MAX: Setting = Setting::new(
 const SNAPSHOT_TABLES: Setting = Setting::list(
     "snapshot.include.collection.list",
     "Regular expressions for the captured tables that a snapshot reads. The default is all.",
-);
+)
+.of(Syntax::Pattern);
 const OVERRIDDEN: Setting = Setting::list(
     "snapshot.select.statement.overrides",
     "The tables that a snapshot reads with a query of your own.",
@@ -139,7 +147,8 @@ const HEARTBEAT: Setting =
 const HEARTBEAT_PREFIX: Setting =
     Setting::text("topic.heartbeat.prefix", "The first part of the name of the heartbeats' topic.")
         .also(&["heartbeat.topics.prefix"])
-        .or("__debezium-heartbeat");
+        .or("__debezium-heartbeat")
+        .of(Syntax::TopicPart);
 const HEARTBEAT_QUERY: Setting =
     Setting::text("heartbeat.action.query", "A statement that runs with each heartbeat.");
 const TRANSACTIONS: Setting = Setting::flag(
@@ -148,7 +157,8 @@ const TRANSACTIONS: Setting = Setting::flag(
 );
 const TRANSACTION_TOPIC: Setting =
     Setting::text("topic.transaction", "The last part of the name of those records' topic.")
-        .or("transaction");
+        .or("transaction")
+        .of(Syntax::TopicPart);
 const SNAPSHOT_DELAY: Setting = Setting::new(
     "snapshot.delay.ms",
     Kind::Long,
@@ -243,6 +253,8 @@ pub struct Common {
     pub masks: Masks,
     keys: Vec<(Patterns, Vec<Patterns>)>,
     pub(crate) partitions_by_first_key: bool,
+    /// A transform may send a table's records to another topic.
+    pub(crate) has_router: bool,
     /// `None` leaves it to the connector's age.
     pub(crate) snapshots_after_ddl: Option<bool>,
     pub(crate) ddl_rows_max: u64,
@@ -320,6 +332,8 @@ impl Common {
             // That transform ignores the former keys, so a new type needs the warning.
             partitions_by_first_key: settings.flag(KEEPS_PARTITIONS)
                 && !has_transform("ValueToKey"),
+            has_router: has_transform("Router")
+                || given.keys().any(|it| it.ends_with(".route.by.field")),
             snapshots_after_ddl,
             ddl_rows_max: settings.number(DDL_ROWS_MAX).unsigned_abs(),
             snapshot_tables: Patterns::parse(SNAPSHOT_TABLES.name, settings.text(SNAPSHOT_TABLES))?,
@@ -351,6 +365,27 @@ impl Common {
     pub fn topic(&self, parts: &[&str]) -> ByteString {
         let (prefix, delimiter) = (&self.prefix, &self.delimiter);
         names::topic(&format!("{prefix}{delimiter}{}", parts.join(delimiter))).into()
+    }
+
+    /// Whether the column with this full name is excluded, hashed, or masked with asterisks.
+    pub fn hides(&self, column: &str) -> bool {
+        self.columns.excludes(column)
+            || self.masks.find(column).is_some_and(|mask| !matches!(mask, Mask::Truncate(_)))
+    }
+
+    /// Whether records may lack the column's values, or a part of them.
+    pub fn withholds(&self, column: &str) -> bool {
+        !self.columns.allows(column) || self.masks.find(column).is_some()
+    }
+
+    /// The name of one of the settings that withhold columns. It may hold a salt.
+    pub fn withholding_setting(&self) -> Option<&str> {
+        match self.masks.0.first() {
+            Some(rule) => Some(&rule.setting),
+            None if !self.columns.exclude.is_empty() => Some(COLUMN_EXCLUDE.name),
+            None if !self.columns.include.is_empty() => Some(COLUMN_INCLUDE.name),
+            None => None,
+        }
     }
 
     pub fn skips(&self, operation: &str) -> bool {

@@ -177,6 +177,10 @@ impl Connector for IcebergSink {
         settings::SETTINGS
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         let (setting, failure) = match Config::new(settings) {
             Err(finding) => return vec![finding],

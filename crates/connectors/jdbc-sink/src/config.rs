@@ -1,7 +1,7 @@
 //! The settings of both classes, and their meaning for one connector.
 
 use crate::database::{Dialect, TableName};
-use headwater_connector::{Finding, Setting, Settings};
+use headwater_connector::{Finding, Setting, Settings, Syntax};
 use headwater_jdbc::{CONNECTION, Target, Url, finding};
 use std::sync::LazyLock;
 
@@ -22,16 +22,18 @@ const KEY_FIELDS: Setting = Setting::list(
     "pk.fields",
     "The fields of the primary key; all by default. For a key that is no struct, the column's name.",
 )
-.also(&["primary.key.fields"]);
+.also(&["primary.key.fields"]).of(Syntax::Name);
 const INCLUDE: Setting = Setting::list(
     "field.include.list",
     "Only these fields are written, each as `field` or `topic:field`.",
 )
-.also(&["fields.whitelist"]);
+.also(&["fields.whitelist"])
+.of(Syntax::Name);
 const EXCLUDE: Setting = Setting::list(
     "field.exclude.list",
     "These fields are not written, each as `field` or `topic:field`.",
-);
+)
+.of(Syntax::Name);
 const VALUE_COLUMN: Setting = Setting::text(
     "string.output.value.column.name",
     "Confluent's class writes a value that is a string, and not a struct, to this column.",

@@ -63,6 +63,10 @@ impl Connector for JdbcSink {
         &config::SETTINGS
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match Config::new(settings) {
             Ok(config) => permissions::check(settings, &Arc::new(config)).await,

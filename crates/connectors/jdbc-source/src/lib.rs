@@ -64,6 +64,10 @@ impl Connector for JdbcSource {
         &settings::TABLE
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match Config::new(settings) {
             Ok(config) => validate::validate(&config)

@@ -1,6 +1,6 @@
 //! The table of settings.
 
-use headwater_connector::{Kind, Setting};
+use headwater_connector::{Kind, Setting, Syntax};
 use headwater_jdbc::CONNECTION;
 use std::sync::LazyLock;
 
@@ -17,7 +17,8 @@ pub(crate) const MODE: Setting = Setting::text(
 pub(crate) const TOPIC_PREFIX: Setting = Setting::text(
     "topic.prefix",
     "The start of each table's topic, or the whole topic of a query.",
-);
+)
+.of(Syntax::TopicPart);
 pub(crate) const QUERY: Setting =
     Setting::text("query", "A SELECT that the connector reads instead of tables.");
 pub(crate) const QUERY_MASKED: Setting = Setting::new(
@@ -32,11 +33,14 @@ pub(crate) const QUERY_SUFFIX: Setting = Setting::text(
 pub(crate) const WHITELIST: Setting =
     Setting::list("table.whitelist", "The tables to read, each with or without its schema.");
 pub(crate) const BLACKLIST: Setting =
-    Setting::list("table.blacklist", "The tables to leave out, each with or without its schema.");
+    Setting::list("table.blacklist", "The tables to leave out, each with or without its schema.")
+        .of(Syntax::Name);
 pub(crate) const INCLUDE: Setting =
-    Setting::list("table.include.list", "Regular expressions for the `schema.table` to read.");
+    Setting::list("table.include.list", "Regular expressions for the `schema.table` to read.")
+        .of(Syntax::Pattern);
 pub(crate) const EXCLUDE: Setting =
-    Setting::list("table.exclude.list", "Regular expressions for the `schema.table` to leave out.");
+    Setting::list("table.exclude.list", "Regular expressions for the `schema.table` to leave out.")
+        .of(Syntax::Pattern);
 pub(crate) const TABLE_TYPES: Setting = Setting::list(
     "table.types",
     "Any of TABLE, VIEW, PARTITIONED TABLE, MATERIALIZED VIEW and FOREIGN TABLE.",

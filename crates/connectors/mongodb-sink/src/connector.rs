@@ -26,6 +26,10 @@ impl Connector for MongodbSink {
         &settings::TABLE
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         permissions::validate(Config::new(settings), settings::URI).await
     }
@@ -60,6 +64,10 @@ impl Connector for MongodbDebeziumSink {
 
     fn settings(&self) -> &'static [Setting] {
         &settings::DEBEZIUM_TABLE
+    }
+
+    fn declares_all_settings(&self) -> bool {
+        true
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {

@@ -1,6 +1,6 @@
 //! The tables of settings of MongoDB's sink and of Debezium's.
 
-use headwater_connector::{Kind, Setting, Settings};
+use headwater_connector::{Kind, Setting, Settings, Syntax};
 use headwater_mongodb::login::NO_STORES;
 use headwater_mongodb::settings::LOGIN;
 use std::sync::LazyLock;
@@ -146,11 +146,13 @@ pub(crate) const CHAIN: Setting = Setting::list(
 pub(crate) const KEY_TYPE: Setting =
     projection("key.projection.type", "The kind of list for the key.").or("none");
 pub(crate) const KEY_LIST: Setting =
-    Setting::list("key.projection.list", "The fields that a key projector keeps or removes.");
+    Setting::list("key.projection.list", "The fields that a key projector keeps or removes.")
+        .of(Syntax::Wildcard);
 pub(crate) const VALUE_TYPE: Setting =
     projection("value.projection.type", "The kind of list for the value.").or("none");
 pub(crate) const VALUE_LIST: Setting =
-    Setting::list("value.projection.list", "The fields that a value projector keeps or removes.");
+    Setting::list("value.projection.list", "The fields that a value projector keeps or removes.")
+        .of(Syntax::Wildcard);
 pub(crate) const RENAME_MAPPING: Setting = Setting::text(
     "field.renamer.mapping",
     "For `RenameByMapping`: a JSON array of objects with `oldName`, such as `value.a`, and `newName`.",

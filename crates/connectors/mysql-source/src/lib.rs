@@ -43,6 +43,7 @@ mod layout;
 mod log;
 mod lookahead;
 mod mapped;
+mod masks;
 mod name;
 mod permissions;
 mod position;
@@ -84,6 +85,10 @@ impl Connector for MysqlSource {
 
     fn settings(&self) -> &'static [Setting] {
         &settings::TABLE
+    }
+
+    fn declares_all_settings(&self) -> bool {
+        true
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {

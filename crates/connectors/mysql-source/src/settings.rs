@@ -2,7 +2,7 @@
 
 use crate::converters::{CONVERTERS, Converters};
 use crate::name::Name;
-use headwater_connector::{Finding, Json, Kind, Setting, Settings, json};
+use headwater_connector::{Finding, Json, Kind, Setting, Settings, Syntax, json};
 use headwater_debezium::filter::Filter;
 use headwater_debezium::incremental::{self, Signals};
 use headwater_debezium::modes::TimeMode;
@@ -32,9 +32,10 @@ const SERVER_ID: Setting = Setting::new(
 .between(1, u32::MAX as i64)
 .required();
 const SSL_MODE: Setting =
-    Setting::text("database.ssl.mode", "The use of TLS, by the names of MySQL or of MariaDB.")
-        .one_of(SslMode::NAMES)
-        .or("preferred");
+    Setting::text(
+    "database.ssl.mode",
+    "The use of TLS, by the names of MySQL or of MariaDB. The default is `verify_identity` for a public address, and else `preferred`.",
+).one_of(SslMode::NAMES);
 const TRUSTSTORE: Setting = Setting::text(
     "database.ssl.truststore",
     "The file with the trusted authorities, in PEM, JKS or PKCS12. With it, each mode checks the server's chain.",
@@ -73,10 +74,12 @@ const SILENCE: Setting = millis(
 .or("60000");
 const DATABASE_INCLUDE: Setting =
     Setting::list("database.include.list", "Regular expressions for the databases to capture.")
-        .also(&["database.whitelist"]);
+        .also(&["database.whitelist"])
+        .of(Syntax::Pattern);
 const DATABASE_EXCLUDE: Setting =
     Setting::list("database.exclude.list", "Regular expressions for the databases to leave out.")
-        .also(&["database.blacklist"]);
+        .also(&["database.blacklist"])
+        .of(Syntax::Pattern);
 const BUILTIN: Setting =
     Setting::flag("table.ignore.builtin", "Leaves out the server's own databases.").or("true");
 const SNAPSHOT: Setting =
@@ -118,7 +121,7 @@ const COMMENTS: Setting =
     Setting::flag("include.schema.comments", "A column's comment becomes the `doc` of its field.");
 pub(crate) const QUERY: Setting = Setting::flag(
     "include.query",
-    "`source.query` has the statement of a change, without any mask. It needs MySQL with `binlog_rows_query_log_events=ON`.",
+    "`source.query` has the statement of a change. It needs MySQL with `binlog_rows_query_log_events=ON`, and a config without masks and lists of columns.",
 );
 const UNREADABLE: Setting = Setting::text(
     "event.processing.failure.handling.mode",
@@ -274,6 +277,11 @@ impl Config {
         if common.times == TimeMode::Adaptive {
             common.times = TimeMode::AdaptiveTimeMicros;
         }
+        if settings.flag(QUERY) && common.withholding_setting().is_some() {
+            let fix =
+                "a statement shows the columns that masks and lists hide: set include.query=false";
+            return Err(Finding::new(QUERY.name, fix));
+        }
         let class = settings.given().get("connector.class");
         let is_mariadb = class.is_some_and(|it| it.to_ascii_lowercase().contains("mariadb"));
         let limit = |setting| match settings.number(setting) {
@@ -347,8 +355,9 @@ fn target(settings: &Settings) -> Result<Target, Finding> {
     let port = settings.number(PORT) as u16;
     let mut target = Target::new(settings.text(HOST), port, settings.text(USER));
     target.password = text(PASSWORD);
-    target.ssl_mode =
-        settings.text(SSL_MODE).parse().map_err(|error| Finding::new(SSL_MODE.name, error))?;
+    if let Some(mode) = settings.get(SSL_MODE) {
+        target.ssl_mode = mode.parse().map_err(|error| Finding::new(SSL_MODE.name, error))?;
+    }
     let old_names = [
         (USE_SSL, SslMode::Preferred),
         (REQUIRE_SSL, SslMode::Required),
@@ -360,6 +369,8 @@ fn target(settings: &Settings) -> Result<Target, Finding> {
         }
         target.ssl_mode = target.ssl_mode.max(mode);
     }
+    target.is_ssl_mode_given =
+        settings.get(SSL_MODE).is_some() || target.ssl_mode >= SslMode::Required;
     target.truststore = store(TRUSTSTORE, TRUSTSTORE_PASSWORD);
     target.keystore = store(KEYSTORE, KEYSTORE_PASSWORD);
     target.names = SettingNames {

@@ -36,6 +36,7 @@ mod hidden;
 mod history;
 mod labels;
 mod layout;
+mod masks;
 mod partitions;
 mod pgoutput;
 mod position;
@@ -75,6 +76,10 @@ impl Connector for PostgresSource {
 
     fn settings(&self) -> &'static [Setting] {
         &settings::TABLE
+    }
+
+    fn declares_all_settings(&self) -> bool {
+        true
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {

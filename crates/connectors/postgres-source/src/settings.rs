@@ -1,7 +1,7 @@
 //! The connector's table of settings, and their checked values.
 
 use crate::wire::Wire;
-use headwater_connector::{Error, Finding, Json, Kind, Setting, Settings, json};
+use headwater_connector::{Error, Finding, Json, Kind, Setting, Settings, Syntax, json};
 use headwater_debezium::filter::Filter;
 use headwater_debezium::incremental::{self, Signals};
 use headwater_debezium::settings::{COMMON, Common};
@@ -20,9 +20,11 @@ pub(crate) const USER: Setting =
         .required();
 const PASSWORD: Setting = Setting::new("database.password", Kind::Password, "The role's password.");
 const DATABASE: Setting = Setting::text("database.dbname", "The database.").required();
-const SSL_MODE: Setting = Setting::text("database.sslmode", "The use of TLS, as in libpq.")
-    .one_of(SslMode::NAMES)
-    .or("prefer");
+const SSL_MODE: Setting = Setting::text(
+    "database.sslmode",
+    "The use of TLS, as in libpq. The default is `verify-full` for a public address, and else `prefer` without a password in clear text.",
+)
+.one_of(SslMode::NAMES);
 const SSL_ROOT: Setting =
     Setting::text("database.sslrootcert", "The file with the trusted certificates.");
 const SSL_CERT: Setting =
@@ -67,10 +69,12 @@ const SNAPSHOT: Setting =
         .or("initial");
 const SCHEMA_INCLUDE: Setting =
     Setting::list("schema.include.list", "Regular expressions for the schemas to capture.")
-        .also(&["schema.whitelist"]);
+        .also(&["schema.whitelist"])
+        .of(Syntax::Pattern);
 const SCHEMA_EXCLUDE: Setting =
     Setting::list("schema.exclude.list", "Regular expressions for the schemas to leave out.")
-        .also(&["schema.blacklist"]);
+        .also(&["schema.blacklist"])
+        .of(Syntax::Pattern);
 const NOTE_INCLUDE: Setting = Setting::list(
     "message.prefix.include.list",
     "Regular expressions for the prefixes of `pg_logical_emit_message` to capture.",
@@ -224,8 +228,11 @@ impl Config {
         let mut target =
             Target::new(settings.text(HOST), port, settings.text(DATABASE), settings.text(USER));
         target.password = owned(PASSWORD);
-        target.ssl_mode =
-            settings.text(SSL_MODE).parse().map_err(|error| Finding::new(SSL_MODE.name, error))?;
+        target.ssl_mode_setting = SSL_MODE.name;
+        if let Some(mode) = settings.get(SSL_MODE) {
+            target.ssl_mode = mode.parse().map_err(|error| Finding::new(SSL_MODE.name, error))?;
+            target.is_ssl_mode_given = true;
+        }
         target.ssl_root_cert = owned(SSL_ROOT);
         target.ssl_cert = owned(SSL_CERT);
         target.ssl_key = owned(SSL_KEY);

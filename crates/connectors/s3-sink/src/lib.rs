@@ -81,6 +81,10 @@ impl Connector for S3Sink {
         settings::SETTINGS
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         validate(prepare, settings, settings::BUCKET.name).await
     }

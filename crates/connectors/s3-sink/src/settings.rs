@@ -1,6 +1,6 @@
 //! The table of the settings of both vendors.
 
-use headwater_connector::{Kind, Setting, Settings};
+use headwater_connector::{Kind, Setting, Settings, Syntax};
 
 pub(crate) const fn number(
     name: &'static str,
@@ -202,7 +202,9 @@ pub(crate) const TIME_SOURCE: Setting =
         .or("Wallclock")
         .also(&["file.name.timestamp.source", "timestamp.source"]);
 pub(crate) const TIME_FIELD: Setting =
-    Setting::text("timestamp.field", "The field for `RecordField`.").or("timestamp");
+    Setting::text("timestamp.field", "The field for `RecordField`.")
+        .or("timestamp")
+        .of(Syntax::Name);
 pub(crate) const COMPRESSION: Setting = Setting::text(
     "s3.compression.type",
     "The default is `none` for Confluent's JSON and bytes, and `gzip` for all of Aiven's formats.",
@@ -270,7 +272,8 @@ pub(crate) const COMPATIBILITY: Setting = Setting::text(
 )
 .one_of(&["NONE", "BACKWARD", "FORWARD", "FULL"]);
 pub(crate) const FIELDS: Setting =
-    Setting::list("partition.field.name", "Confluent: the fields that name the directories.");
+    Setting::list("partition.field.name", "Confluent: the fields that name the directories.")
+        .of(Syntax::Name);
 pub(crate) const DURATION: Setting = number(
     "partition.duration.ms",
     -1,

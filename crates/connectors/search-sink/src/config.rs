@@ -1,6 +1,6 @@
 //! The settings of both vendors, and their meaning for one connector.
 
-use headwater_connector::{Finding, Kind, Setting, Settings};
+use headwater_connector::{Finding, Kind, Setting, Settings, Syntax};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -59,7 +59,8 @@ const METHOD: Setting =
         .also(&["index.write.method"]);
 const IGNORES_KEY: Setting =
     Setting::flag("key.ignore", "A document's id is `topic+partition+offset` instead of the key.");
-const KEYLESS: Setting = Setting::list("topic.key.ignore", "`key.ignore` holds for these topics.");
+const KEYLESS: Setting =
+    Setting::list("topic.key.ignore", "`key.ignore` holds for these topics.").of(Syntax::Topic);
 const STRATEGY: Setting =
     Setting::text("key.ignore.id.strategy", "The id where the key is ignored.")
         .or("topic.partition.offset")
@@ -77,7 +78,8 @@ const IGNORES_SCHEMA: Setting = Setting::flag(
     "The server guesses the mapping. Otherwise the record's schema gives it.",
 );
 const SCHEMALESS: Setting =
-    Setting::list("topic.schema.ignore", "`schema.ignore` holds for these topics.");
+    Setting::list("topic.schema.ignore", "`schema.ignore` holds for these topics.")
+        .of(Syntax::Topic);
 const COMPACTS: Setting = Setting::flag(
     "compact.map.entries",
     "A map with string keys is an object. Other maps are lists of `key` and `value`.",
@@ -147,7 +149,8 @@ const PREFIX: Setting = Setting::text("data.stream.prefix", "The first part of t
 const TIME_FIELDS: Setting = Setting::list(
     "data.stream.timestamp.field",
     "The field with a document's time. By default the record's timestamp is used.",
-);
+)
+.of(Syntax::Name);
 const TEMPLATE: Setting = Setting::text(
     "data.streams.existing.index.template.name",
     "The name of the template that `data.stream.enabled` creates if none matches.",

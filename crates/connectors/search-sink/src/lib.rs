@@ -53,6 +53,10 @@ impl Connector for SearchSink {
         config::SETTINGS
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match Config::new(settings).and_then(|_| Servers::new(settings)) {
             Ok(mut servers) => match servers.log_in().await {

@@ -50,7 +50,7 @@ impl Chain {
         if findings.is_empty() { Ok(Self { steps }) } else { Err(findings) }
     }
 
-    /// The settings below `transforms.` and `predicates.` that have no effect.
+    /// The settings of transforms and predicates that take no effect.
     pub fn warnings(config: &Properties) -> Vec<Finding> {
         let mut warnings = Vec::new();
         for list in ["transforms", "predicates"] {
@@ -58,12 +58,31 @@ impl Chain {
             for section in &sections {
                 let plugin = section.plugin().ok().filter(|plugin| !plugin.is_strict);
                 warnings.extend(plugin.into_iter().flat_map(|plugin| section.unknown(plugin)));
+                if let Ok(plugin) = section.plugin() {
+                    let values = Settings::ineffective(&section.table(plugin), &section.given);
+                    warnings.extend(section.prefixed(values));
+                }
             }
             let is_listed = |name: &str| sections.iter().any(|it| name.starts_with(&it.prefix));
             let below = format!("{list}.");
             let strays = config.keys().filter(|name| name.starts_with(&below) && !is_listed(name));
-            let message = format!("it is ignored, because `{list}` does not list its alias");
-            warnings.extend(strays.map(|name| Finding::new(name, &message)));
+            let message = format!(
+                "it is ignored, because `{list}` does not list its alias; add the alias there"
+            );
+            warnings.extend(strays.map(|name| Finding::ineffective(name, &message)));
+        }
+        let is_used = |alias: &str| {
+            let transforms = sections(config, "transforms", &mut Vec::new());
+            transforms
+                .iter()
+                .any(|it| it.given.get(PREDICATE.name).is_some_and(|it| it.trim() == alias))
+        };
+        for Section { alias, .. } in sections(config, "predicates", &mut Vec::new()) {
+            if !is_used(&alias) {
+                let message =
+                    format!("no transform uses {alias}; add transforms.ALIAS.predicate={alias}");
+                warnings.push(Finding::ineffective("predicates", message));
+            }
         }
         warnings
     }
@@ -145,7 +164,7 @@ impl Section {
     }
 
     fn prefixed(&self, findings: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
-        findings.into_iter().map(|it| self.finding(&it.name, &it.message)).collect()
+        findings.into_iter().map(|it| it.below(&self.prefix)).collect()
     }
 
     /// The plugin with the full or the simple name in `type`.

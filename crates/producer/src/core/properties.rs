@@ -69,8 +69,7 @@ impl FromStr for ProducerConfig {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let entries = headwater_types::properties::parse(text)?;
-        Self::from_properties(entries.into_iter().map(|entry| (entry.key, entry.value)))
+        Self::from_properties(headwater_types::properties::pairs(text)?)
     }
 }
 

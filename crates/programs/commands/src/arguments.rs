@@ -214,6 +214,9 @@ impl Arguments {
         let matches =
             shape.try_get_matches_from_mut(spellings::arguments()).map_err(with_long_help);
         let matches = matches.map_err(with_tip).map_err(spellings::with_tip)?;
+        if let Some(text) = config::repeated_option(&shape, &matches) {
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text + "\n"));
+        }
         let mut arguments = Self::from_arg_matches(&matches)?;
         arguments.given.settings.0 = settings_in(&shape, &matches);
         arguments.given.producer_address = producer_address(&shape, &matches);

@@ -65,8 +65,7 @@ impl Pairs {
     }
 
     fn parse(text: &str) -> Result<Self, ConfigError> {
-        let entries = headwater_types::properties::parse(text)?;
-        Ok(Self(entries.into_iter().map(|entry| (entry.key, entry.value)).collect()))
+        Ok(Self(headwater_types::properties::pairs(text)?))
     }
 
     /// The value of a setting; of several the last.

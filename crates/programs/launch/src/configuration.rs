@@ -31,13 +31,18 @@ pub struct Loaded {
     pub services: Settings,
 }
 
-/// Reads and checks everything, and logs the warnings about settings.
+/// Reads and checks everything, logs the warnings about settings, and records those that take no effect.
 ///
 /// # Errors
 /// All that is wrong, and where, for the user: a line each.
 pub fn load(arguments: &BrokerArguments, reader: Reader) -> Result<Loaded, String> {
     let builder = gather(arguments)?.strict(arguments.strict);
     let names = reader.of_services(&builder.names());
+    let mut ineffective = builder.repeats();
+    let mut own = builder.clone().file_settings();
+    own.retain(|name, _| !names.contains(name));
+    ineffective.extend(headwater_settings::commented(&own).iter().map(ToString::to_string));
+    ineffective.iter().for_each(|text| tracing::warn!("{text}"));
     let mut server = builder.unchecked(names.clone()).build_or_errors().map_err(|faults| {
         let lines: Vec<String> = faults.all().map(ToString::to_string).collect();
         lines.join("\n")
@@ -49,6 +54,9 @@ pub fn load(arguments: &BrokerArguments, reader: Reader) -> Result<Loaded, Strin
     for warning in summarize(&server.warnings).into_iter().chain(alone) {
         tracing::warn!("{warning}");
     }
+    let unknown = server.warnings.iter().filter(|warning| warning.is_ineffective());
+    ineffective.extend(unknown.map(ToString::to_string));
+    headwater_settings::record_ineffective("broker", ineffective);
     for doubt in &server.doubts {
         tracing::warn!("{doubt}");
     }
@@ -178,6 +186,32 @@ mod tests {
             ]
         );
         assert!(summarize(&[]).is_empty());
+    }
+
+    #[test]
+    fn only_repeats_and_names_that_should_have_an_effect_are_ineffective() {
+        let text = "num.partitions=1\nnum.io.threads=1\nzookeeper.session.timeout.ms=1\nnum.partitions=2\n\
+                    confluent.support.metrics.enable=false\nretention.ms=-1\nport=9093\nnode.id=1";
+        let variables = [("HEADWATER_NODE_ID", "2"), ("HEADWATER_OF_A_SCRIPT", "a")];
+        let mut builder = ServerConfig::builder().properties("f", text).unwrap();
+        builder = builder.environment(variables.map(|(name, it)| (name.into(), it.into())));
+        for assignment in ["node.id=3", "broker.rack=a", "broker.rack=b"] {
+            builder = builder.assignment(assignment).unwrap();
+        }
+        let repeats = builder.repeats();
+        assert_eq!(
+            Vec::from_iter(repeats.iter().filter_map(|it| it.split(';').next())),
+            [
+                "f: num.partitions has two values, in lines 1 and 4",
+                "--set: broker.rack has two values"
+            ]
+        );
+        let mut warnings = builder.build().unwrap().warnings;
+        warnings.retain(Warning::is_ineffective);
+        let texts = summarize(&warnings).join("\n");
+        assert!(warnings.len() == 2 && texts.contains("f:6") && texts.contains("f:7"), "{texts}");
+        let toml = ServerConfig::builder().toml("t", "'a.b' = 1\n[a]\nb = 2").unwrap();
+        assert_eq!(toml.repeats().len(), 1);
     }
 
     #[cfg(unix)]

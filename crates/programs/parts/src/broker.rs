@@ -1,7 +1,7 @@
 //! The embedded broker as a part. It takes its settings as `headwater-broker` does.
 
 use crate::links::Target;
-use crate::node::{Node, authority};
+use crate::node::{Node, SHARED, authority};
 use crate::options::{BOOTSTRAP_SERVER, listener};
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use crate::{demo, describe, serving};
@@ -74,13 +74,16 @@ pub(crate) fn describe_remote(matches: &ArgMatches, context: &mut Context) -> Re
 }
 
 fn check_shared(node: &Node) -> Result<(), String> {
+    let mut unknown = Vec::new();
     for name in serving::unknown_shared(node)? {
         let text = format!("unknown configuration key {name}; services.* takes only HTTP settings");
         if node.is_strict {
             return Err(text);
         }
         tracing::warn!("{text}");
+        unknown.push(text);
     }
+    headwater_settings::record_ineffective(SHARED, unknown);
     Ok(())
 }
 

@@ -8,10 +8,13 @@ use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
 use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_client::AdminClient;
-use headwater_connect::internal::{has_local_warehouse, set_log_directory, warehouse_overlaps};
+use headwater_connect::internal::{
+    check_clients, has_local_warehouse, parse_with_repeats, set_log_directory, warehouse_overlaps,
+};
 use headwater_connect::{Definition, RunningWorker, Worker, WorkerConfig};
+use headwater_http::report_repeats;
 use headwater_service::logging;
-use headwater_settings::{Finding, full_name};
+use headwater_settings::{Finding, full_name, record_ineffective};
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -133,7 +136,9 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     }
     let is_standalone = config.is_standalone();
     let worker = worker(config);
-    part.client_warnings = worker.check_clients()?.into_iter().map(|it| ("warning", it)).collect();
+    let of_clients = check_clients(&worker)?;
+    service::report_ineffective(&NAMES, "connect's clients", &of_clients);
+    part.client_warnings = of_clients.iter().map(|it| ("warning", it.to_string())).collect();
     for path in matches.try_get_many::<PathBuf>(CONNECTORS).ok().flatten().into_iter().flatten() {
         let of_file = |text: &dyn std::fmt::Display| format!("{}: {text}", path.display());
         if !is_standalone {
@@ -148,6 +153,8 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         if part.connectors.iter().any(|other| other.name() == definition.name()) {
             return Err(of_file(&"an earlier file has the same name"));
         }
+        let ineffective = warnings.iter().filter(|it| it.is_ineffective).map(|it| of_file(it));
+        record_ineffective(&of_file(&"connector"), ineffective.collect());
         part.warnings.extend(warnings.iter().map(|warning| ("warning", of_file(warning))));
         part.connectors.push(definition);
     }
@@ -169,7 +176,9 @@ fn check_warehouse(config: &WorkerConfig, node: &Node) -> Result<Facts, String> 
 
 fn read(path: &Path) -> Result<Definition, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    Definition::parse(&Definition::decode(&bytes)?)
+    let (definition, repeats) = parse_with_repeats(&Definition::decode(&bytes)?)?;
+    report_repeats(&path.display().to_string(), &repeats);
+    Ok(definition)
 }
 
 impl Service for ConnectService {

@@ -115,7 +115,125 @@ fn without_features(config: WorkerConfig) -> Worker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_connect::Properties;
+    use headwater_connect::internal::{check_new, tables};
+    use headwater_connect::{Kind, Properties, Setting, Syntax};
+
+    /// The lists whose items are no names. Their plugins check each item.
+    const OTHER_LISTS: &str = "transforms predicates topic.creation.groups message.prefix.include.list \
+        message.prefix.exclude.list snapshot.select.statement.overrides snapshot.collection.filter.overrides \
+        skipped.operations signal.data.collection signal.enabled.channels field.renames converters table.whitelist \
+        table.types incrementing.column.mapping timestamp.column.name timestamp.columns.mapping post.processor.chain \
+        s3.object.tagging.key.value.pairs format.output.fields hdfs.webhdfs.urls iceberg.tables connection.url \
+        topic.to.external.resource.mapping schema.registry.url table.fields.additional.placement \
+        collection.fields.additional.placement";
+
+    /// The values that look right for a setting, and cannot do what they say.
+    fn near_misses(setting: &Setting) -> Vec<String> {
+        let is_list = setting.kind == Kind::List;
+        let is_number = matches!(setting.kind, Kind::Int | Kind::Long);
+        let word = setting.default.or(setting.choices.first().copied()).unwrap_or("1");
+        let forms: &[&str] = match setting.syntax {
+            _ if setting.kind == Kind::Password => &[],
+            _ if is_number || setting.kind == Kind::Boolean => &["@,@", "@ @", "*", "@ # note"],
+            _ if !is_list && !setting.choices.is_empty() => &["@,@", "@ @", "*", "@ # note"],
+            Syntax::Literal => &[],
+            Syntax::Name | Syntax::Topic if is_list => &["a b", "a*", "a;b", "a # note"],
+            Syntax::Name => &["a,b", "a*", "a # note"],
+            Syntax::Topic | Syntax::TopicPart => &["a,b", "a b", "a*", "a # note"],
+            Syntax::TopicPattern => &["a,b", "a b", "a # note"],
+            Syntax::Pattern | Syntax::Wildcard => &["a b", "a # note"],
+            _ => {
+                let is_known = OTHER_LISTS.split(' ').any(|it| it == setting.name);
+                assert!(!is_list || is_known, "give {setting} a syntax");
+                &["a # note"]
+            }
+        };
+        forms.iter().map(|form| form.replace('@', word)).collect()
+    }
+
+    #[test]
+    fn the_near_misses_of_each_setting_are_refused() {
+        let worker = worker(WorkerConfig::from_properties(Properties::new()).unwrap());
+        let (mut accepted, mut count) = (Vec::new(), 0);
+        for (role, class, table) in tables(&worker) {
+            let (start, prefix) = match role {
+                "source" | "sink" => ("connector.class=", ""),
+                "converter" => ("value.converter=", "value.converter."),
+                "header_converter" => ("header.converter=", "header.converter."),
+                "transformation" => ("transforms=t transforms.t.type=", "transforms.t."),
+                _ => ("predicates=t predicates.t.type=", "predicates.t."),
+            };
+            let lines = format!("name=c connector.class=FileStreamSink {start}{class}");
+            let base = lines.split(' ').filter_map(|it| it.split_once('='));
+            let base: Properties = base.map(|(name, it)| (name.into(), it.into())).collect();
+            // A round has one near miss of each setting, so a few checks cover the table.
+            let mut rounds = vec![Properties::new(); 7];
+            let is_fixed =
+                |it: &&Setting| it.is_ignored || it.is_refused || it.name == "connector.class";
+            for setting in table.iter().filter(|it| !is_fixed(it)) {
+                let own = setting.name.replace('*', "1");
+                let name = format!("{prefix}{own}");
+                let other_level = if prefix.is_empty() {
+                    format!("connect.{own}")
+                } else {
+                    format!("transforms.u.{own}")
+                };
+                let mut names = vec![other_level, format!("{prefix}x{own}")];
+                // An unused credential changes no result.
+                names.retain(|it| !headwater_settings::is_secret(it) && !it.contains("user"));
+                names.retain(|it| {
+                    !table.iter().any(|row| row.has_name(it.trim_start_matches(prefix)))
+                });
+                let values = near_misses(setting).into_iter().map(|value| (name.clone(), value));
+                let misses = names.into_iter().map(|it| (it, "1".to_owned())).chain(values);
+                rounds.iter_mut().zip(misses).for_each(|(round, miss)| round.extend([miss]));
+            }
+            for round in rounds {
+                let errors =
+                    check_new(&worker, &base.clone().into_iter().chain(round.clone()).collect());
+                count += round.len();
+                let passed =
+                    round.iter().filter(|(name, _)| errors.iter().all(|it| it.name != **name));
+                accepted.extend(passed.map(|(name, value)| format!("{class}: {name}={value}")));
+            }
+        }
+        assert!(count > 1_000 && accepted.is_empty(), "{count}:\n{}", accepted.join("\n"));
+    }
+
+    #[test]
+    fn a_new_config_keeps_what_changes_no_result() {
+        let given = Properties::from([("value.converter".into(), "JsonConverter".into())]);
+        let worker = worker(WorkerConfig::from_properties(given).unwrap());
+        let mask = "transforms=m transforms.m.type=MaskField$Value transforms.m.fields=a";
+        for (lines, expected) in [
+            ("database.password=a confluent.license= topic.creation.enable=true", ""),
+            ("key.converter=StringConverter key.converter.schemas.enable=false", ""),
+            ("value.converter.schema.registry.url=http://a", ""),
+            ("value.converter.decimal.format=NUMERIC", "unless the connector also sets"),
+            ("kafka.topic=b", "another name of kafka.topic"),
+            ("iteration=1", "it is unknown; did you mean iterations?"),
+            ("producer.linger.ms=1", "producer.override.linger.ms"),
+            ("producer.override.linger.sm=1", "did you mean linger.ms?"),
+            ("errors.deadletterqueue.topic.name=a", "only a sink"),
+            ("topic.creation.big.partitions=9", "does not list its group"),
+            (mask, ""),
+            (&format!("{mask} transforms=,"), "does not list its alias"),
+            (
+                &format!("{mask} predicates=p predicates.p.type=RecordIsTombstone"),
+                "no transform uses p",
+            ),
+        ] {
+            let all = format!("name=c connector.class=GeneratorConnector topic=a {lines}");
+            let pairs = all.split(' ').filter_map(|it| it.split_once('='));
+            let errors =
+                check_new(&worker, &pairs.map(|(name, it)| (name.into(), it.into())).collect());
+            let said = headwater_settings::joined(&errors);
+            assert!(
+                said.contains(expected) && said.is_empty() == expected.is_empty(),
+                "{lines}: {said}"
+            );
+        }
+    }
 
     /// The worker's error about the class, if it has one.
     fn refusal(build: fn(WorkerConfig) -> Worker, class: &str) -> Option<String> {

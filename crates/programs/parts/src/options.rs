@@ -9,8 +9,8 @@ use crate::properties::{LISTENERS, Properties};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use headwater_client::{ConfigError, Security};
-use headwater_http::{HttpSettings, Ports, http_table};
-use headwater_settings::use_node_file;
+use headwater_http::{HttpSettings, Ports, http_table, read_service_file, report_repeated_options};
+use headwater_settings::{record_ineffective, use_node_file};
 use std::path::PathBuf;
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";
@@ -169,13 +169,16 @@ impl Names {
     fn of_node(&self, node: &Node) -> Settings {
         let mut own = node.settings_of(&format!("{}.", self.part));
         if node.settings_of(SHARED).is_empty() && !node.is_strict {
+            let mut unknown = Vec::new();
             own.retain(|name, _| {
                 let is_tolerated = (self.tolerates)(name) && !is_foreign_security(name);
                 if !is_tolerated {
-                    tracing::warn!("unknown configuration key {}.{name}", self.part);
+                    unknown.push(format!("unknown configuration key {}.{name}", self.part));
                 }
                 is_tolerated
             });
+            unknown.iter().for_each(|text| tracing::warn!("{text}"));
+            record_ineffective(&format!("{}.*", self.part), unknown);
         }
         own
     }
@@ -190,15 +193,18 @@ impl Names {
         let id = |option| self.id(context.mode, option);
         let all = |option| matches.get_many::<String>(&id(option)).unwrap_or_default();
         if let Some(path) = matches.get_one::<PathBuf>(&id("config")) {
-            let entries = headwater_client::read_properties(path);
+            let entries = read_service_file(path);
             given.extend(entries.map_err(|error| format!("the file is unusable: {error}"))?);
         }
         given.extend(variables::settings(self.variables, std::env::vars_os())?);
+        let mut assigned = Vec::new();
         for assignment in all("set") {
             let pair = assignment.split_once('=').filter(|(name, _)| !name.trim().is_empty());
             let (name, value) = pair.ok_or_else(|| format!("--{} takes KEY=VALUE", id("set")))?;
             given.insert(name.trim().to_owned(), value.to_owned());
+            assigned.push((name.trim(), value));
         }
+        report_repeated_options(&format!("--{}", id("set")), &assigned);
         let urls: Vec<String> = all("listen").map(|address| listener("http", address)).collect();
         if !urls.is_empty() {
             given.insert(LISTENERS.to_owned(), urls.join(","));

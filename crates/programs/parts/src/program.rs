@@ -171,6 +171,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     parts.iter().for_each(|(_, part)| part.link(&context));
     if matches.get_flag("check") {
         check_ports(&parts).map_err(bad)?;
+        headwater_service::refuse_ineffective_settings().map_err(bad)?;
         for (name, part) in parts {
             let mut facts = part.check().map_err(|text| bad(of_part(name, &text)))?;
             facts.push(("settings", "good".to_owned()));

@@ -2,13 +2,15 @@
 
 use crate::growth;
 use crate::node::Settings;
-use crate::options::Gathered;
+use crate::options::{Gathered, Names};
 use crate::part::{Context, Facts, Fault, Part, Run, Running, Stop};
 use crate::properties::Properties;
 use crate::status::Statuses;
 use headwater_client::AdminClient;
 use headwater_http::{Ports, log_warnings};
-use headwater_settings::{Finding, uses_node_file};
+use headwater_settings::{
+    Finding, commented, full_name, is_harmless, record_ineffective, uses_node_file,
+};
 use std::future::pending;
 use std::sync::{Arc, Once};
 use tokio::sync::oneshot;
@@ -81,10 +83,29 @@ pub(crate) fn check<S: Service>(service: &S, properties: &Properties) -> Result<
             Some(name) => Err(format!(
                 "{name} refers to a config provider that this service's config.providers does not list"
             )),
-            None => config,
+            None => {
+                warnings.extend(commented(&properties.for_check()));
+                report_ineffective(properties.names, properties.names.part, warnings);
+                config
+            }
         }
     })
     .map_err(|text| with_prefix_hint(properties.names.part, text))
+}
+
+/// Records the warnings that `--check` refuses and the health check reports. A variable that resembles no setting may
+/// be meant for another program.
+pub(crate) fn report_ineffective(names: &Names, source: &str, warnings: &[Finding]) {
+    let variables = crate::variables::settings(names.variables, std::env::vars_os());
+    let variables = variables.unwrap_or_default();
+    let mut texts = Vec::new();
+    for Finding { name, message, .. } in warnings.iter().filter(|it| it.is_ineffective) {
+        let is_foreign = variables.contains_key(name) && !message.contains("did you mean");
+        if !is_foreign && !is_harmless(name) {
+            texts.push(format!("{}: {}: {message}", names.part, full_name(names.part, name)));
+        }
+    }
+    record_ineffective(source, texts);
 }
 
 /// A service that cannot start names its settings as its own file has them, so this adds the rule of the node's file.

@@ -18,6 +18,7 @@
 //! The crate handles signals, logging, systemd and the limits of open files and memory. Of Headwater it knows only `settings`.
 //! Start reading at `signals.rs`.
 
+mod check;
 pub mod logging;
 pub mod memory_limit;
 pub mod open_files;
@@ -25,6 +26,7 @@ mod optimisation;
 mod signals;
 pub mod systemd;
 
+pub use check::refuse_ineffective_settings;
 pub use optimisation::{is_optimised, warn_if_unoptimised};
 pub use signals::Signals;
 

@@ -16,6 +16,9 @@ const TWO_LEADERS_TAG: u32 = 10_190;
 /// The tag of [`NodeHealth::unreachable_brokers`] in that response.
 const UNREACHABLE_TAG: u32 = 10_191;
 
+/// The tag of [`NodeHealth::ineffective_settings`] in that response.
+const INEFFECTIVE_TAG: u32 = 10_198;
+
 /// The client software name of a connection that asks only for [`NodeHealth`]. A broker with stale metadata turns
 /// other clients away.
 pub const HEALTH_SOFTWARE: &str = "headwater-health";
@@ -93,6 +96,8 @@ pub struct NodeHealth {
     pub unreachable_brokers: Vec<i32>,
     /// How its system clock is wrong, if it is.
     pub clock_skew: Option<ClockSkew>,
+    /// The settings in the files of its process that take no effect, each with its place and the fix.
+    pub ineffective_settings: Vec<String>,
 }
 
 /// The certificate that expires first in a listener's chain.
@@ -147,6 +152,9 @@ impl NodeHealth {
         if let Some(skew) = self.clock_skew {
             skew.add_to(fields);
         }
+        if !self.ineffective_settings.is_empty() {
+            fields.insert(INEFFECTIVE_TAG, self.ineffective_settings.join("\n").into());
+        }
     }
 
     /// Reads it from the fields of a response. Apache Kafka and older brokers do not send it.
@@ -167,6 +175,7 @@ impl NodeHealth {
             find_numbers(fields, TWO_LEADERS_TAG).and_then(|[epoch]| i32::try_from(epoch).ok());
         let mut ids = Reader::new(fields.get(UNREACHABLE_TAG).cloned().unwrap_or_default());
         let unreachable_brokers = std::iter::from_fn(|| ids.i32().ok()).collect();
+        let lines = fields.get(INEFFECTIVE_TAG).cloned().unwrap_or_default();
         Some(Self {
             node,
             is_metadata_stuck,
@@ -174,6 +183,7 @@ impl NodeHealth {
             epoch_with_two_leaders,
             unreachable_brokers,
             clock_skew: ClockSkew::find_in(fields),
+            ineffective_settings: String::from_utf8_lossy(&lines).lines().map(Into::into).collect(),
         })
     }
 }
@@ -210,6 +220,7 @@ mod tests {
             epoch_with_two_leaders: Some(7),
             unreachable_brokers: vec![1, 2],
             clock_skew: None,
+            ineffective_settings: vec!["a".into(), "b".into()],
         };
         let mut fields = TaggedFields::default();
         sent.add_to(&mut fields);

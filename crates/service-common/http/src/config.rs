@@ -2,14 +2,16 @@
 //!
 //! No error or warning shows a value that a provider gave.
 
+use headwater_client::internal::properties_text;
 use headwater_settings::{
     Finding, PROVIDERS, Properties, Providers, Secrets, Setting, Settings, Source, check_path,
-    file_text, read_bounded, text,
+    file_text, read_bounded, record_ineffective, text,
 };
+use headwater_types::properties::{self, Repeat};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Runs `read`, and logs its warnings. They may explain its error.
 pub fn log_warnings<T>(service: &str, read: impl FnOnce(&mut Vec<Finding>) -> T) -> T {
@@ -17,6 +19,37 @@ pub fn log_warnings<T>(service: &str, read: impl FnOnce(&mut Vec<Finding>) -> T)
     let outcome = read(&mut warnings);
     warnings.iter().for_each(|warning| tracing::warn!(service, "{warning}"));
     outcome
+}
+
+/// Reads a properties file that a service needs to start. The last value of a repeated key wins, as in Java, and the
+/// health check reports the key.
+pub fn read_service_file(path: &Path) -> Result<Vec<(String, String)>, String> {
+    let text = properties_text(path).map_err(|error| error.to_string())?;
+    let entries = properties::parse(&text).map_err(|error| error.to_string())?;
+    report_repeats(&path.display().to_string(), &properties::repeated_entries(&entries));
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+}
+
+/// Reports the names that have two different values in the options `source`, such as `--set`.
+pub fn report_repeated_options(source: &str, pairs: &[(&str, &str)]) {
+    let items = pairs.iter().map(|(name, value)| (*name, *value, None));
+    report_repeats(source, &properties::repeats(items));
+}
+
+/// Records the repeated keys of `source` for `--check` and the health check, and logs them once.
+pub fn report_repeats(source: &str, repeats: &[Repeat]) {
+    let texts = Vec::from_iter(repeats.iter().map(|repeat| format!("{source}: {repeat}")));
+    if record_ineffective(source, texts.clone()) {
+        texts.iter().for_each(|text| tracing::warn!("{text}"));
+    }
+}
+
+/// The line of `/readyz` for `headwater cluster health --service`. The path needs no login, so it names no setting.
+pub(crate) fn ineffective_line() -> &'static str {
+    match headwater_settings::ineffective_settings().is_empty() {
+        true => "",
+        false => "ineffective_settings: the settings that `--check` names\n",
+    }
 }
 
 /// Gives `parse` the settings with the values of their providers, and hides those values in its error.

@@ -42,6 +42,7 @@ mod inflow;
 mod kafka_login;
 mod limits;
 mod login;
+mod long_response;
 mod memory;
 mod metrics;
 mod peers;
@@ -70,13 +71,17 @@ pub use access::{
     topic_of_subject,
 };
 pub use budgets::{BATCH_BYTES, StoredState};
-pub use config::{log_warnings, unknown_settings, with_providers};
+pub use config::{
+    log_warnings, read_service_file, report_repeated_options, report_repeats, unknown_settings,
+    with_providers,
+};
 pub use endpoint::Endpoint;
 pub use fault::{Fault, StartError};
 pub use forward::{ForwardError, Forwarder, is_forwarded};
 pub use headwater_security::Principal;
 pub use headwater_security::acl::Operation;
 pub use login::NODE_LOGIN;
+pub use long_response::EndsWithLogin;
 pub use memory::{Estimate, Memory, Reservation, Tier};
 pub use peers::{PeerGroup, sender_of, set_sender};
 pub use pieces::Pieces;

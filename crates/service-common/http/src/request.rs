@@ -3,6 +3,7 @@
 use crate::access::{self, Entry, PeerAddress, WHOAMI};
 use crate::connection::Caller;
 use crate::login::Denied;
+use crate::long_response::{self, EndsWithLogin};
 use crate::memory::Lease;
 use crate::metrics::Gauges;
 use crate::pieces::Pieces;
@@ -61,6 +62,8 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
     caller.has_unread.store(unread.is_some(), Relaxed);
     let is_http2 = parts.version == Version::HTTP_2;
     let other_errors = service.errors_below.filter(|it| parts.uri.path().starts_with(it.0));
+    let login = settings.login.as_ref();
+    let authorization = login.and_then(|_| parts.headers.get(header::AUTHORIZATION)).cloned();
     let outcome = without_panic(decide(&caller, parts, &mut unread, is_in_pieces)).await;
     if is_http2 && let Some(body) = &mut unread {
         http2::discard(body).await;
@@ -77,6 +80,12 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
         }
         response
     });
+    if let Some((login, authorization)) = login.zip(authorization)
+        && response.extensions().get::<EndsWithLogin>().is_some()
+    {
+        response =
+            response.map(|body| long_response::watch(body, Arc::clone(login), authorization));
+    }
     let reads_on = is_in_pieces && response.status().is_success();
     if caller.has_unread.load(Relaxed) && !reads_on {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -142,7 +151,11 @@ async fn decide(
     }
     let mut principal = log_in(caller, &parts).await?;
     if reads && parts.uri.path() == "/metrics" {
-        return Ok(all_metrics(shared));
+        let mut page = all_metrics(shared);
+        if let Some(guard) = &shared.service.guard {
+            page = guard.shown_metrics(&principal, page).await;
+        }
+        return Ok(([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page).into_response());
     }
     let mut entry = None;
     if let Some(guard) = &shared.service.guard {
@@ -257,12 +270,15 @@ async fn without_panic(
 
 fn readiness(shared: &Shared) -> Response {
     match (shared.service.ready)() {
-        Ok(()) => format!("ready\n{}", shared.watch.findings()).into_response(),
+        Ok(()) => {
+            let ineffective = crate::config::ineffective_line();
+            format!("ready\n{}{ineffective}", shared.watch.findings()).into_response()
+        }
         Err(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n").into_response(),
     }
 }
 
-fn all_metrics(shared: &Shared) -> Response {
+fn all_metrics(shared: &Shared) -> String {
     let gauges = Gauges {
         connections: shared.settings.limits.connections - shared.places.available_permits(),
         buffered_bytes: shared.bodies.used(),
@@ -273,5 +289,5 @@ fn all_metrics(shared: &Shared) -> Response {
     page.describe(include_str!("metrics.md"));
     let mut page = page.to_string();
     (shared.service.metrics)(&mut page);
-    ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page).into_response()
+    page
 }

@@ -30,8 +30,8 @@ enum Password {
 
 impl Users {
     pub fn read(path: &str) -> Result<Users, String> {
-        let entries = headwater_client::read_properties(path).map_err(|error| error.to_string());
-        Users::parse(entries?).map_err(|reason| format!("{path}: {reason}"))
+        Users::parse(crate::read_service_file(path.as_ref())?)
+            .map_err(|reason| format!("{path}: {reason}"))
     }
 
     fn parse(entries: Vec<(String, String)>) -> Result<Users, String> {

@@ -3,7 +3,7 @@
 use crate::plugins::{Plugin, Plugins};
 use crate::task::{Clients, Creation, Environment, Pipeline, Secrets};
 use headwater_connector::internal::Pattern;
-use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source};
+use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source, Syntax};
 use headwater_operations::iceberg::{HISTORY, MARKER, RETENTION};
 use headwater_settings::full_name;
 use headwater_transforms::Chain;
@@ -45,11 +45,14 @@ pub(crate) const LOG_MESSAGES: Setting = Setting::new(
 )
 .or("false");
 
-pub(crate) const TOPICS: Setting = Setting::new("topics", Kind::List, "The topics to read.");
+pub(crate) const TOPICS: Setting =
+    Setting::new("topics", Kind::List, "The topics to read.").of(Syntax::Topic);
 pub(crate) const TOPICS_REGEX: Setting =
-    Setting::text("topics.regex", "A regular expression for the topics to read.");
+    Setting::text("topics.regex", "A regular expression for the topics to read.")
+        .of(Syntax::TopicPattern);
 pub(crate) const DEAD_TOPIC: Setting =
-    Setting::text("errors.deadletterqueue.topic.name", "The topic for rejected records.");
+    Setting::text("errors.deadletterqueue.topic.name", "The topic for rejected records.")
+        .of(Syntax::Topic);
 pub(crate) const DEAD_REPLICAS: Setting = Setting::new(
     "errors.deadletterqueue.topic.replication.factor",
     Kind::Int,
@@ -121,7 +124,7 @@ pub(crate) const SOURCE: &[Setting] =
     &[GROUPS, KEEPS_ROWS, EXACTLY_ONCE, BOUNDARY, BOUNDARY_INTERVAL, OFFSETS_TOPIC];
 
 /// Another part checks these names, or they change nothing.
-const ELSEWHERE: &[Setting] = &[
+pub(crate) const ELSEWHERE: &[Setting] = &[
     Setting::ignored("key.converter.*"),
     Setting::ignored("value.converter.*"),
     Setting::ignored("header.converter.*"),
@@ -160,6 +163,15 @@ impl Checked {
 
     pub fn refuse(&mut self, name: &str, message: impl std::fmt::Display) {
         self.errors.push(Finding::new(name, message));
+    }
+
+    /// The outcome for a new config, in which each setting must take effect.
+    pub fn of_new_config(mut self) -> Self {
+        for mut finding in self.warnings.extract_if(.., |it| it.is_ineffective) {
+            finding.message = finding.message.replace("unknown and ignored", "unknown");
+            self.errors.push(finding);
+        }
+        self
     }
 }
 
@@ -214,8 +226,7 @@ fn parts(
     let is_source = matches!(plugin, Plugin::Source(_));
     let shared = [COMMON, if is_source { SOURCE } else { SINK }].concat();
     let table = plugin.connector().settings();
-    let known = [&shared, table, ELSEWHERE].concat();
-    checked.warnings.extend(Settings::unknown(&known, config.keys().map(String::as_str)));
+    checked.warnings.extend(crate::ineffective::find(worker, &plugin, config));
     checked.warnings.extend(Chain::warnings(config));
     let common = checked.keep(Settings::parse(&shared, config));
     let own = checked.keep(Settings::parse(table, config));

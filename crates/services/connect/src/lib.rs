@@ -68,6 +68,7 @@ mod connector_config;
 mod convert;
 mod herder;
 mod iceberg;
+mod ineffective;
 #[doc(hidden)]
 pub mod internal;
 mod memory;

@@ -2,6 +2,7 @@
 
 use crate::builtin::{FileSink, FileSource, Generator};
 use crate::config::{Mode, WorkerConfig, joined};
+use crate::connector_config::Checked;
 use crate::herder::{Crew, Herder, Submission, TargetState};
 use crate::iceberg::{Life, TableMetrics, Tables, WAREHOUSE, check_stopped_tables};
 use crate::offsets::OffsetFile;
@@ -94,18 +95,27 @@ impl Worker {
         Self { loggers: Some(Loggers::new(read, apply)), ..self }
     }
 
-    /// Checks a connector's config without the network, and gives the warnings.
+    /// Checks a connector's config without the network, and gives the warnings. The REST API also refuses a
+    /// new config for a warning with [`Finding::is_ineffective`].
     ///
     /// # Errors
     /// All that is wrong with the config.
     pub fn check(&self, config: &Properties) -> Result<Vec<Finding>, Vec<Finding>> {
-        let worker = Environment::new(&self.config)?;
-        let (checked, _) = crate::connector_config::read(&worker, &self.plugins, config);
+        let checked = self.checked(config)?;
         if checked.errors.is_empty() { Ok(checked.warnings) } else { Err(checked.errors) }
+    }
+
+    pub(crate) fn checked(&self, config: &Properties) -> Result<Checked, Vec<Finding>> {
+        let worker = Environment::new(&self.config)?;
+        Ok(crate::connector_config::read(&worker, &self.plugins, config).0)
     }
 
     /// Checks the worker's settings for its tasks and its offset file, as a start does. It gives the warnings.
     pub fn check_clients(&self) -> Result<Vec<String>, String> {
+        Ok(self.client_findings()?.iter().map(Finding::to_string).collect())
+    }
+
+    pub(crate) fn client_findings(&self) -> Result<Vec<Finding>, String> {
         let worker = Environment::new(&self.config).map_err(|it| joined(&it))?;
         if let Mode::Standalone { offset_file } = &self.config.mode {
             OffsetFile::check(offset_file).map_err(|it| it.to_string())?;

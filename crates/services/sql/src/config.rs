@@ -14,8 +14,8 @@ use headwater_http::{
 };
 use headwater_registry_client::RegistryClient;
 use headwater_settings::{
-    Finding, Kind, Properties, Setting, Settings as Checked, at_least, check, flag, number, take,
-    take_table, text,
+    Finding, Kind, Properties, Setting, Settings as Checked, Syntax, at_least, check, flag, number,
+    take, take_table, text,
 };
 use headwater_sql_expr::{Category, Functions};
 use headwater_sql_plan::Settings;
@@ -71,13 +71,19 @@ headwater_settings::table! {
     VALIDATOR = text("ksql.access.validator.enable").one_of(&["auto", "on", "off"]);
     SUPER_USERS = text("ksql.super.users");
     ALLOWS_EVERYONE = text("ksql.allow.everyone.if.no.acl.found");
-    READ_ONLY_TOPICS = text("ksql.readonly.topics");
-    HIDDEN_TOPICS = text("ksql.hidden.topics");
-    FIXED_SETTINGS = text("ksql.properties.overrides.denylist");
+    READ_ONLY_TOPICS = Setting::list("ksql.readonly.topics", "").of(Syntax::Pattern);
+    HIDDEN_TOPICS = Setting::list("ksql.hidden.topics", "").of(Syntax::Pattern);
+    FIXED_SETTINGS = Setting::list("ksql.properties.overrides.denylist", "").of(Syntax::Name);
     ALLOWS_INSERTS = flag("ksql.insert.into.values.enabled").or("true");
     INSERTS_IDLE_TIME = at_least("ksql.idle.connection.timeout.seconds", 0);
     PUSH_QUERIES = at_least("ksql.max.push.queries", 0);
     PERSISTENT_QUERIES = at_least("ksql.query.persistent.active.limit", 0);
+
+    _ = Setting::ignored("ksql.heartbeat.*");
+    _ = Setting::ignored("ksql.lag.reporting.*");
+    _ = Setting::ignored("ksql.metrics.*");
+    _ = Setting::ignored("ksql.query.pull.metrics.enabled");
+    _ = Setting::ignored("ksql.query.pull.*thread.pool.size");
 
     _ = refused("ksql.queries.file", "the server has no headless mode; run the file with `headwater sql -f`");
     _ = refused("ksql.security.extension.class", NO_PLUGINS);
@@ -102,8 +108,7 @@ const OF_LISTENERS: [&str; 4] =
     ["ssl.client.auth", "ssl.principal.", "ssl.allow.", "ssl.keystore.reload"];
 
 /// `LIST PROPERTIES` hides the value of a name with one of these words.
-const SECRET_WORDS: [&str; 8] =
-    ["password", "secret", "jaas", "token", "credential", "user.info", "ssl.", "sasl."];
+const SECURITY_WORDS: [&str; 2] = ["ssl.", "sasl."];
 
 /// A server cannot start with these settings. The text names the setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -181,6 +186,8 @@ impl SqlConfig {
 
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
         crate::compatibility::adapt(&mut given, warnings);
+        let guards = [READ_ONLY_TOPICS, HIDDEN_TOPICS, FIXED_SETTINGS];
+        warnings.extend(Checked::ineffective(&guards, &given));
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let advertised = advertised(&own, &mut given)?;
         let needs_authorizer = authorization(&own, &mut given)?;
@@ -425,11 +432,13 @@ fn client(given: &Properties) -> BTreeMap<String, String> {
     client
 }
 
-/// The value as a caller may see it. A URL may hold a password in front of `@`.
+/// The value as a caller may see it.
 pub(crate) fn shown(name: &str, value: &str) -> String {
-    let name = name.to_ascii_lowercase();
-    let is_secret = SECRET_WORDS.iter().any(|word| name.contains(word)) || value.contains('@');
-    if is_secret { "[hidden]" } else { value }.to_owned()
+    let lower = name.to_ascii_lowercase();
+    if SECURITY_WORDS.iter().any(|word| lower.contains(word)) || value.contains('@') {
+        return headwater_settings::HIDDEN.to_owned();
+    }
+    headwater_settings::mask_setting(name, value)
 }
 
 pub(crate) fn plain(error: impl Display) -> ConfigError {

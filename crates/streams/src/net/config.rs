@@ -322,8 +322,8 @@ impl FromStr for StreamsConfig {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let entries = headwater_types::properties::parse(text.trim_start_matches('\u{feff}'))?;
-        Ok(Self::from_properties(entries.into_iter().map(|entry| (entry.key, entry.value))))
+        let pairs = headwater_types::properties::pairs(text.trim_start_matches('\u{feff}'))?;
+        Ok(Self::from_properties(pairs))
     }
 }
 
@@ -444,6 +444,7 @@ impl Values {
         // A partition that is resumed waits for the end of the fetch that is under way.
         let mut consumer = with(&[
             ("auto.offset.reset", "earliest"),
+            ("isolation.level", "read_committed"),
             ("max.poll.records", "1000"),
             ("fetch.max.wait.ms", "100"),
         ]);
@@ -513,6 +514,18 @@ mod tests {
 
     fn parse(text: &str) -> Result<Settings, ConfigError> {
         format!("bootstrap.servers=localhost:9092\n{text}").parse::<StreamsConfig>()?.parse("shop")
+    }
+
+    #[test]
+    fn at_least_once_reads_only_committed_records_by_default() {
+        let isolation = |more: &str| {
+            parse(&format!("processing.guarantee=at_least_once\n{more}"))
+                .unwrap()
+                .consumer
+                .isolation
+        };
+        assert_eq!(isolation(""), Isolation::ReadCommitted);
+        assert_eq!(isolation("isolation.level=read_uncommitted"), Isolation::ReadUncommitted);
     }
 
     #[test]

@@ -126,8 +126,9 @@ impl Cluster {
     pub fn alone(binary: &Path, port: u16, folder: &Path) -> Result<Self> {
         let port = brokers::free_port(port)?;
         let metrics = loopback(brokers::free_port(port.saturating_add(1))?);
-        let mut command = brokers::headwater_command(binary, port, folder, &SETTINGS);
-        command.args(["--set", &format!("metrics.listener={metrics}")]);
+        let address = metrics.to_string();
+        let settings = [&SETTINGS[..], &[("metrics.listener", address.as_str())]].concat();
+        let command = brokers::headwater_command(binary, port, folder, &settings);
         let victim = Victim::new(command, loopback(port), folder, folder.join("data"));
         Ok(Self {
             members: vec![victim],

@@ -306,10 +306,14 @@ pub fn headwater_command(
 ) -> Command {
     let mut command = Command::new(binary);
     remove_variables(&mut command);
-    command.args(["--set", "metrics.listener="]);
-    command.arg("--set").arg(format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
-    command.arg("--set").arg(format!("log.dirs={}", folder.join("data").display()));
-    for (key, value) in settings {
+    // A broker's health fails for two values of one setting, so only the last one is passed.
+    let mut all = std::collections::BTreeMap::from([
+        ("metrics.listener", String::new()),
+        ("listeners", format!("PLAINTEXT://127.0.0.1:{port}")),
+        ("log.dirs", folder.join("data").display().to_string()),
+    ]);
+    all.extend(settings.iter().map(|(key, value)| (*key, (*value).to_owned())));
+    for (key, value) in all {
         command.arg("--set").arg(format!("{key}={value}"));
     }
     command

@@ -14,6 +14,7 @@ impl Node {
             epoch_with_two_leaders: self.epoch_with_two_leaders(),
             unreachable_brokers: self.unreachable_brokers(),
             clock_skew: self.clock.skew(),
+            ineffective_settings: headwater_settings::ineffective_settings(),
             node: self.me().0,
             is_metadata_stuck: self.is_metadata_stuck(),
             certificates: self.security.certificates.lock().clone(),

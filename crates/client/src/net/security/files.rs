@@ -2,7 +2,7 @@
 
 use super::unusable;
 use crate::core::ConfigError;
-use headwater_types::text;
+use headwater_types::{properties, text};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -20,16 +20,19 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// ```
 ///
 /// # Errors
-/// The file cannot be read, or is not in UTF-8, in Latin-1, or in UTF-16 with a byte order mark.
+/// The file cannot be read, or is not in UTF-8, in Latin-1, or in UTF-16 with a byte order mark, or it gives a key two
+/// different values.
 pub fn read_properties(path: impl AsRef<Path>) -> Result<Vec<(String, String)>, ConfigError> {
-    let path = path.as_ref();
-    let content = read(path).and_then(|bytes| Ok(text::decode_properties(&bytes)?));
-    pairs(&content.map_err(|error| unusable(format!("{}: {error}", path.display())))?)
+    Ok(properties::pairs(&properties_text(path.as_ref())?)?)
 }
 
-pub(super) fn pairs(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
-    let entries = headwater_types::properties::parse(text)?;
-    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+/// The text of a `.properties` file.
+///
+/// # Errors
+/// The file cannot be read, or has the wrong encoding.
+pub fn properties_text(path: &Path) -> Result<String, ConfigError> {
+    let content = read(path).and_then(|bytes| Ok(text::decode_properties(&bytes)?));
+    content.map_err(|error| unusable(format!("{}: {error}", path.display())))
 }
 
 pub(super) fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {

@@ -14,7 +14,7 @@ mod tests;
 mod tls;
 mod token;
 
-pub use files::read_properties;
+pub use files::{properties_text, read_properties};
 pub use token::OAuthToken;
 
 use super::transport::{ConnectFuture, TcpTransport, Transport};
@@ -257,7 +257,7 @@ impl FromStr for Security {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        Self::from_properties(files::pairs(text)?)
+        Self::from_properties(headwater_types::properties::pairs(text)?)
     }
 }
 

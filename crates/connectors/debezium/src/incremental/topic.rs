@@ -1,6 +1,6 @@
 //! Debezium's Kafka channel for signals: its settings, and the form of its records.
 
-use headwater_connector::{Finding, Json, Properties, Setting, Settings, SignalTopic};
+use headwater_connector::{Finding, Json, Properties, Setting, Settings, SignalTopic, Syntax};
 
 /// The offset's field for the position in the topic. Debezium ignores it.
 pub(super) const POSITION: &str = "signal_headwater";
@@ -13,7 +13,8 @@ pub(super) const CHANNELS: Setting = Setting::list(
 pub(super) const TOPIC: Setting = Setting::text(
     "signal.kafka.topic",
     "The topic for signals. Their key is topic.prefix. The default is that prefix with `-signal`.",
-);
+)
+.of(Syntax::Topic);
 pub(super) const SERVERS: Setting = Setting::text(
     "signal.kafka.bootstrap.servers",
     "The brokers of that topic. The default is the worker's.",

@@ -37,6 +37,10 @@ impl Connector for MongodbSource {
         &settings::TABLE
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match Config::new(settings) {
             Ok(config) => {
@@ -64,8 +68,12 @@ impl Source for MongodbSource {
         warnings.load_gaps(offset.as_ref())?;
         warnings.retain_gaps(|name| Name::parse(name).is_some_and(|it| config.captures(&it)));
         // A user who may not list the collections can still stream their changes.
-        for name in config.captured(&server).await.unwrap_or_default() {
-            config.note_topic(context, &name);
+        let captured = config.captured(&server).await.unwrap_or_default();
+        for name in &captured {
+            config.note_topic(context, name);
+        }
+        for warning in config.rules.unmatched(&captured) {
+            warnings.add(warning);
         }
         let mut format = Envelopes::new(&config, context, &warnings, offset.as_ref())?;
         reader::run(&config.plan, &server, context, &warnings, &mut format, stored).await

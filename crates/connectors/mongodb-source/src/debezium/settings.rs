@@ -1,6 +1,6 @@
 //! The table of Debezium's settings for MongoDB.
 
-use headwater_connector::{Kind, Setting};
+use headwater_connector::{Kind, Setting, Syntax};
 use headwater_debezium::incremental;
 use headwater_debezium::settings::COMMON;
 use headwater_mongodb::settings::{LOGIN, millis};
@@ -8,20 +8,24 @@ use std::sync::LazyLock;
 
 pub(super) const DATABASE_INCLUDE: Setting =
     Setting::list("database.include.list", "Regular expressions for the databases to capture.")
-        .also(&["database.whitelist"]);
+        .also(&["database.whitelist"])
+        .of(Syntax::Pattern);
 pub(super) const DATABASE_EXCLUDE: Setting =
     Setting::list("database.exclude.list", "Regular expressions for the databases to leave out.")
-        .also(&["database.blacklist"]);
+        .also(&["database.blacklist"])
+        .of(Syntax::Pattern);
 pub(super) const COLLECTION_INCLUDE: Setting = Setting::list(
     "collection.include.list",
     "Regular expressions for the `database.collection` names to capture.",
 )
-.also(&["collection.whitelist"]);
+.also(&["collection.whitelist"])
+.of(Syntax::Pattern);
 pub(super) const COLLECTION_EXCLUDE: Setting = Setting::list(
     "collection.exclude.list",
     "Regular expressions for the `database.collection` names to leave out.",
 )
-.also(&["collection.blacklist"]);
+.also(&["collection.blacklist"])
+.of(Syntax::Pattern);
 pub(super) const MATCH_MODE: Setting =
     Setting::text("filters.match.mode", "With `literal`, those four lists hold exact names.")
         .one_of(&["regex", "literal"])
@@ -30,7 +34,7 @@ pub(super) const FIELD_EXCLUDE: Setting = Setting::list(
     "field.exclude.list",
     "The fields that values lack, as `database.collection.field.inner`. The first two parts may have a `*`.",
 )
-.also(&["field.blacklist"]);
+.also(&["field.blacklist"]).of(Syntax::Wildcard);
 pub(super) const FIELD_RENAMES: Setting =
     Setting::list("field.renames", "New names for fields, as `database.collection.field:name`.");
 pub(super) const CAPTURE_MODE: Setting = Setting::text(

@@ -30,6 +30,10 @@ impl Connector for MongodbEventSource {
         settings::TABLE
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match settings::plan(settings).and_then(|plan| Events::new(settings, &plan).map(|_| plan)) {
             Ok(plan) => {

@@ -2,7 +2,7 @@
 
 use crate::reader::{Plan, Snapshot};
 use crate::stream::{Scope, Split, Watch};
-use headwater_connector::{Finding, Kind, Setting, Settings, json};
+use headwater_connector::{Finding, Kind, Setting, Settings, Syntax, json};
 use headwater_mongodb::login::{Login, NO_STORES};
 use headwater_mongodb::parse;
 use headwater_mongodb::server::Name;
@@ -80,11 +80,13 @@ pub(super) const INFER: Setting = Setting::flag(
     "Each value of that form gets a schema that fits it.",
 );
 pub(super) const PREFIX: Setting =
-    Setting::text("topic.prefix", "The first part of each topic's name.");
+    Setting::text("topic.prefix", "The first part of each topic's name.").of(Syntax::TopicPart);
 pub(super) const SUFFIX: Setting =
-    Setting::text("topic.suffix", "The last part of each topic's name.");
+    Setting::text("topic.suffix", "The last part of each topic's name.").of(Syntax::TopicPart);
 pub(super) const SEPARATOR: Setting =
-    Setting::text("topic.separator", "The text between the parts of a topic's name.").or(".");
+    Setting::text("topic.separator", "The text between the parts of a topic's name.")
+        .or(".")
+        .of(Syntax::TopicPart);
 pub(super) const TOPIC_MAP: Setting = Setting::text(
     "topic.namespace.map",
     "A JSON object from `database`, `database.collection`, `/expression` or `*` to the middle of a topic's name.",
@@ -122,8 +124,9 @@ const HEARTBEAT: Setting =
     Setting::new("heartbeat.interval.ms", Kind::Int, "The time between heartbeats. 0 sends none.")
         .between(0, i32::MAX as i64)
         .or("0");
-pub(super) const HEARTBEAT_TOPIC: Setting =
-    Setting::text("heartbeat.topic.name", "Their topic.").or("__mongodb_heartbeats");
+pub(super) const HEARTBEAT_TOPIC: Setting = Setting::text("heartbeat.topic.name", "Their topic.")
+    .or("__mongodb_heartbeats")
+    .of(Syntax::Topic);
 
 pub(super) const TABLE: &[Setting] = &[
     URI,

@@ -35,6 +35,10 @@ impl Connector for HdfsSink {
         settings::SETTINGS
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         validate(prepare, settings, settings::URL.name).await
     }

@@ -4,7 +4,7 @@ use crate::data::at;
 use crate::error::Result;
 use crate::plugin::maybe_empty;
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Header, Kind, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Header, Kind, Setting, Settings, Syntax};
 
 pub(super) const MODE: Setting =
     Setting::text("delete.tombstone.handling.mode", "The result of a delete and its tombstone.")
@@ -16,11 +16,13 @@ pub(super) const OLD_MODE: Setting =
 pub(super) const OLD_DROP: Setting =
     Setting::new("drop.tombstones", Kind::Boolean, "The earlier setting for tombstones.");
 pub(super) const FIELDS: Setting =
-    Setting::new("add.fields", Kind::List, "Fields of the event to add, as in op,source.lsn:lsn.");
+    Setting::new("add.fields", Kind::List, "Fields of the event to add, as in op,source.lsn:lsn.")
+        .of(Syntax::Name);
 pub(super) const FIELDS_PREFIX: Setting =
     Setting::text("add.fields.prefix", "The start of an added field's name.").or("__");
 pub(super) const HEADERS: Setting =
-    Setting::new("add.headers", Kind::List, "Fields of the event to add as headers.");
+    Setting::new("add.headers", Kind::List, "Fields of the event to add as headers.")
+        .of(Syntax::Name);
 pub(super) const HEADERS_PREFIX: Setting =
     Setting::text("add.headers.prefix", "The start of an added header's name.").or("__");
 

@@ -8,11 +8,13 @@ use crate::kafka::route::RegexRouter;
 use crate::plugin::{Built, Transform};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type};
 use headwater_connector::internal::Adjustment;
-use headwater_connector::{ByteString, Finding, Kind, Record, Setting, Settings};
+use headwater_connector::{ByteString, Finding, Kind, Record, Setting, Settings, Syntax};
 
-const REGEX: Setting =
-    Setting::text("topic.regex", "A regular expression for the whole topic.").required();
-const REPLACEMENT: Setting = Setting::text("topic.replacement", "The new topic.").required();
+const REGEX: Setting = Setting::text("topic.regex", "A regular expression for the whole topic.")
+    .required()
+    .of(Syntax::TopicPattern);
+const REPLACEMENT: Setting =
+    Setting::text("topic.replacement", "The new topic.").required().of(Syntax::TopicPart);
 const UNIQUE: Setting = Setting::new(
     "key.enforce.uniqueness",
     Kind::Boolean,

@@ -9,7 +9,9 @@ use crate::kafka::route::RegexRouter;
 use crate::plugin::{Built, Transform};
 use headwater_connector::formats::json::JsonCodec;
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Header, Kind, Record, Setting, Settings};
+use headwater_connector::{
+    ByteString, Data, Finding, Header, Kind, Record, Setting, Settings, Syntax,
+};
 
 pub(super) const ON_UPDATE: Setting =
     Setting::text("table.op.invalid.behavior", "The answer to an update.")
@@ -17,13 +19,17 @@ pub(super) const ON_UPDATE: Setting =
         .or("warn")
         .also(&["debezium.op.invalid.behavior"]);
 pub(super) const ID: Setting =
-    Setting::text("table.field.event.id", "The column for the header id.").or("id");
+    Setting::text("table.field.event.id", "The column for the header id.")
+        .or("id")
+        .of(Syntax::Name);
 pub(super) const KEY: Setting =
-    Setting::text("table.field.event.key", "The key's column.").or("aggregateid");
+    Setting::text("table.field.event.key", "The key's column.").or("aggregateid").of(Syntax::Name);
 pub(super) const TIME: Setting =
-    Setting::text("table.field.event.timestamp", "The timestamp's column.");
+    Setting::text("table.field.event.timestamp", "The timestamp's column.").of(Syntax::Name);
 pub(super) const PAYLOAD: Setting =
-    Setting::text("table.field.event.payload", "The value's column.").or("payload");
+    Setting::text("table.field.event.payload", "The value's column.")
+        .or("payload")
+        .of(Syntax::Name);
 pub(super) const VERSION: Setting =
     Setting::text("table.field.event.schema.version", "The column with the schema's version.");
 pub(super) const PLACEMENT: Setting = Setting::new(
@@ -41,12 +47,13 @@ const OLD_MISSING: Setting = Setting::new(
     "The earlier setting for a missing column.",
 );
 pub(super) const ROUTE: Setting =
-    Setting::text("route.by.field", "The topic's column.").or("aggregatetype");
+    Setting::text("route.by.field", "The topic's column.").or("aggregatetype").of(Syntax::Name);
 pub(super) const REGEX: Setting =
     Setting::text("route.topic.regex", "A regular expression for that column.")
         .or("(?<routedByValue>.*)");
-pub(super) const REPLACEMENT: Setting =
-    Setting::text("route.topic.replacement", "The topic.").or("outbox.event.${routedByValue}");
+pub(super) const REPLACEMENT: Setting = Setting::text("route.topic.replacement", "The topic.")
+    .or("outbox.event.${routedByValue}")
+    .of(Syntax::TopicPart);
 pub(super) const TOMBSTONES: Setting =
     Setting::new("route.tombstone.on.empty.payload", Kind::Boolean, "An empty payload deletes.")
         .or("false");

@@ -7,9 +7,10 @@ use crate::data::{Row, at, field, like, take, with_fields};
 use crate::error::{Result, failure};
 use crate::plugin::{Built, Transform, WITH_DEFAULTS};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Record, Setting, Settings, Syntax};
 
-const ROUTE: Setting = Setting::text("route.by.field", "The column that holds the new topic.");
+const ROUTE: Setting =
+    Setting::text("route.by.field", "The column that holds the new topic.").of(Syntax::Name);
 const NO_DROPS: &str = "no header can remove fields here; use ReplaceField";
 pub(crate) const SETTINGS: &[Setting] = &[
     change::MODE,

@@ -10,12 +10,13 @@ use crate::plugin::{Built, Transform, WITH_DEFAULTS, names};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings, Syntax};
 use std::collections::BTreeMap;
 
 const SPEC: Setting =
     Setting::new("spec", Kind::List, "Pairs of field:type, or one type for the whole value.")
-        .required();
+        .required()
+        .of(Syntax::Name);
 pub(crate) const SETTINGS: &[Setting] = &[SPEC, WITH_DEFAULTS, FLAT_NAMES];
 
 const TARGETS: [Type; 8] = [

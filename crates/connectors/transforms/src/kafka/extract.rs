@@ -5,14 +5,15 @@ use crate::data::{self, Row, Side, at, entries, entry, take};
 use crate::error::{Result, failure};
 use crate::plugin::{Built, Transform, WITH_DEFAULTS, names};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings, Syntax};
 
-const FIELD: Setting = Setting::text("field", "The field to extract.").required();
+const FIELD: Setting = Setting::text("field", "The field to extract.").required().of(Syntax::Name);
 const SYNTAX: Setting =
     Setting::text("field.syntax.version", "With V2, dots part the steps to a nested field.")
         .one_of(&["V1", "V2"])
         .or("V1");
-const FIELDS: Setting = Setting::new("fields", Kind::List, "The fields of the key.").required();
+const FIELDS: Setting =
+    Setting::new("fields", Kind::List, "The fields of the key.").required().of(Syntax::Name);
 pub(crate) const FIELD_SETTINGS: &[Setting] = &[FIELD, SYNTAX, WITH_DEFAULTS];
 pub(crate) const KEY_SETTINGS: &[Setting] = &[FIELDS, WITH_DEFAULTS, SYNTAX];
 

@@ -6,13 +6,18 @@ use crate::data::{Row, Side, at, entries, entry, field, keep, like, with_fields}
 use crate::error::Result;
 use crate::plugin::{Built, Transform, WITH_DEFAULTS, names};
 use headwater_connector::formats::{Decimal, Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Header, Kind, Record, Setting, Settings};
+use headwater_connector::{
+    ByteString, Data, Finding, Header, Kind, Record, Setting, Settings, Syntax,
+};
 
 const HEADERS: Setting =
-    Setting::new("headers", Kind::List, "The names of the headers.").required();
-const HEADER: Setting = Setting::text("header", "The name of the header.").required();
-const LITERAL: Setting = Setting::text("value.literal", "The value of the header.").required();
-const FIELDS: Setting = Setting::new("fields", Kind::List, "The field for each header.").required();
+    Setting::new("headers", Kind::List, "The names of the headers.").required().of(Syntax::Name);
+const HEADER: Setting =
+    Setting::text("header", "The name of the header.").required().of(Syntax::Name);
+const LITERAL: Setting =
+    Setting::text("value.literal", "The value of the header.").required().of(Syntax::Literal);
+const FIELDS: Setting =
+    Setting::new("fields", Kind::List, "The field for each header.").required().of(Syntax::Name);
 const OPERATION: Setting = Setting::text("operation", "Whether the fields leave the record.")
     .one_of(&["move", "copy"])
     .required();

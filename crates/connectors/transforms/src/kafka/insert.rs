@@ -5,16 +5,22 @@ use crate::data::{Row, Side, entries, like, put, with_fields};
 use crate::error::{Result, failure};
 use crate::plugin::{Built, Transform, WITH_DEFAULTS, maybe_empty};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Record, Setting, Settings, Syntax};
 
 const TOPIC: Setting =
-    Setting::text("topic.field", "The topic's field. End it with ! to require it.");
-const PARTITION: Setting = Setting::text("partition.field", "The partition's field.");
-const OFFSET: Setting = Setting::text("offset.field", "The offset's field, in a sink.");
-const TIMESTAMP: Setting = Setting::text("timestamp.field", "The timestamp's field.");
-const STATIC: Setting = Setting::text("static.field", "The field of `static.value`.");
-const VALUE: Setting = Setting::text("static.value", "A text for each record.");
-const FIELD: Setting = Setting::text("field", "The field that gets the value.").required();
+    Setting::text("topic.field", "The topic's field. End it with ! to require it.")
+        .of(Syntax::Name);
+const PARTITION: Setting =
+    Setting::text("partition.field", "The partition's field.").of(Syntax::Name);
+const OFFSET: Setting =
+    Setting::text("offset.field", "The offset's field, in a sink.").of(Syntax::Name);
+const TIMESTAMP: Setting =
+    Setting::text("timestamp.field", "The timestamp's field.").of(Syntax::Name);
+const STATIC: Setting =
+    Setting::text("static.field", "The field of `static.value`.").of(Syntax::Name);
+const VALUE: Setting = Setting::text("static.value", "A text for each record.").of(Syntax::Literal);
+const FIELD: Setting =
+    Setting::text("field", "The field that gets the value.").required().of(Syntax::Name);
 pub(crate) const SETTINGS: &[Setting] =
     &[TOPIC, PARTITION, OFFSET, TIMESTAMP, STATIC, VALUE, WITH_DEFAULTS];
 pub(crate) const HOIST: &[Setting] = &[FIELD];

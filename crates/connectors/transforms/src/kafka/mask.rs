@@ -7,11 +7,13 @@ use crate::error::{Result, failure};
 use crate::java::number;
 use crate::plugin::{Built, Transform, WITH_DEFAULTS, names};
 use headwater_connector::formats::{Decimal, Type, Value};
-use headwater_connector::{ByteString, Data, Kind, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Kind, Record, Setting, Settings, Syntax};
 
-const FIELDS: Setting = Setting::new("fields", Kind::List, "The fields to mask.").required();
+const FIELDS: Setting =
+    Setting::new("fields", Kind::List, "The fields to mask.").required().of(Syntax::Name);
 const REPLACEMENT: Setting =
-    Setting::text("replacement", "The new number or text. Without it, fields get zero or empty.");
+    Setting::text("replacement", "The new number or text. Without it, fields get zero or empty.")
+        .of(Syntax::Literal);
 pub(crate) const SETTINGS: &[Setting] = &[FIELDS, REPLACEMENT, WITH_DEFAULTS, FLAT_NAMES];
 
 struct MaskField {

@@ -3,11 +3,12 @@
 use crate::error::Result;
 use crate::java::pattern;
 use crate::plugin::{Built, Predicate, Transform};
-use headwater_connector::{Finding, Record, Setting, Settings};
+use headwater_connector::{Finding, Record, Setting, Settings, Syntax};
 
-const NAME: Setting = Setting::text("name", "The name of the header.").required();
-const PATTERN: Setting =
-    Setting::text("pattern", "A regular expression for the whole topic.").required();
+const NAME: Setting = Setting::text("name", "The name of the header.").required().of(Syntax::Name);
+const PATTERN: Setting = Setting::text("pattern", "A regular expression for the whole topic.")
+    .required()
+    .of(Syntax::TopicPattern);
 pub(crate) const HEADER: &[Setting] = &[NAME];
 pub(crate) const TOPIC: &[Setting] = &[PATTERN];
 

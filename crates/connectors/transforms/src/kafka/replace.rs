@@ -6,14 +6,16 @@ use crate::data::{Row, Side, entries, keep, like, put};
 use crate::error::Result;
 use crate::plugin::{Built, Transform, WITH_DEFAULTS};
 use headwater_connector::formats::{Schema, Type};
-use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Kind, Record, Setting, Settings, Syntax};
 use std::collections::{BTreeMap, BTreeSet};
 
-const EXCLUDE: Setting =
-    Setting::new("exclude", Kind::List, "The fields to remove.").also(&["blacklist"]);
-const INCLUDE: Setting =
-    Setting::new("include", Kind::List, "The only fields to keep.").also(&["whitelist"]);
-const RENAMES: Setting = Setting::new("renames", Kind::List, "Pairs of old:new.");
+const EXCLUDE: Setting = Setting::new("exclude", Kind::List, "The fields to remove.")
+    .also(&["blacklist"])
+    .of(Syntax::Name);
+const INCLUDE: Setting = Setting::new("include", Kind::List, "The only fields to keep.")
+    .also(&["whitelist"])
+    .of(Syntax::Name);
+const RENAMES: Setting = Setting::new("renames", Kind::List, "Pairs of old:new.").of(Syntax::Name);
 pub(crate) const SETTINGS: &[Setting] = &[EXCLUDE, INCLUDE, RENAMES, WITH_DEFAULTS, FLAT_NAMES];
 
 struct ReplaceField {

@@ -5,14 +5,18 @@ use crate::error::{Result, failure};
 use crate::java::date_format::DateFormat;
 use crate::java::pattern::Rewrite;
 use crate::plugin::{Built, Transform};
-use headwater_connector::{ByteString, Finding, Record, Setting, Settings};
+use headwater_connector::{ByteString, Finding, Record, Setting, Settings, Syntax};
 
-const REGEX: Setting =
-    Setting::text("regex", "A regular expression for the whole topic.").required();
+const REGEX: Setting = Setting::text("regex", "A regular expression for the whole topic.")
+    .required()
+    .of(Syntax::TopicPattern);
 const REPLACEMENT: Setting =
-    Setting::text("replacement", "The new topic, with $1 or ${name} for a group.").required();
-const TOPIC_FORMAT: Setting =
-    Setting::text("topic.format", "The new topic.").or("${topic}-${timestamp}");
+    Setting::text("replacement", "The new topic, with $1 or ${name} for a group.")
+        .required()
+        .of(Syntax::TopicPart);
+const TOPIC_FORMAT: Setting = Setting::text("topic.format", "The new topic.")
+    .or("${topic}-${timestamp}")
+    .of(Syntax::TopicPart);
 const TIME_FORMAT: Setting =
     Setting::text("timestamp.format", "A pattern of SimpleDateFormat.").or("yyyyMMdd");
 pub(crate) const BY_REGEX: &[Setting] = &[REGEX, REPLACEMENT];

@@ -8,9 +8,10 @@ use crate::java::date_format::{DAY_MS, DateFormat};
 use crate::plugin::{Built, Transform, WITH_DEFAULTS};
 use headwater_connector::formats::time::{MILLISECOND_NANOS, in_unit};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
-use headwater_connector::{ByteString, Data, Finding, Record, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Record, Setting, Settings, Syntax};
 
-const FIELD: Setting = Setting::text("field", "The field to convert. Without it, the whole value.");
+const FIELD: Setting =
+    Setting::text("field", "The field to convert. Without it, the whole value.").of(Syntax::Name);
 const TARGET: Setting = Setting::text("target.type", "The new form.")
     .one_of(&["string", "unix", "Date", "Time", "Timestamp"])
     .required();

@@ -198,8 +198,7 @@ impl FromStr for ShareConfig {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let entries = headwater_types::properties::parse(text)?;
-        Self::from_properties(entries.into_iter().map(|entry| (entry.key, entry.value)))
+        Self::from_properties(headwater_types::properties::pairs(text)?)
     }
 }
 

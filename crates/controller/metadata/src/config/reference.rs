@@ -45,15 +45,18 @@ each dot: `HEADWATER_LOG_DIRS` is `log.dirs`. Two underscores are an underscore,
 (`KAFKA_LOG_DIRS`), and takes `CLUSTER_ID` for `cluster.id`. If such a variable is not UTF-8, the
 broker does not start.
 
-An unknown name gets a warning with the name that was probably meant; with `--strict` it is an error.
+An unknown name, a key with two values or a comment behind a value fails `--check` and the health check.
+A start only warns, and takes the last value. With `--strict` an unknown name stops it.
 `--check` looks at everything, names all that is wrong, and exits. If it passes, a start accepts the settings too.
 
 `listener.name.NAME.SETTING` gives one listener its own `ssl.*`, `sasl.*` and limits of connections.
 If Headwater cannot honour a setting that protects the cluster (Kerberos, a policy, a vendor's Java
 class), the broker does not start. Of `ssl.*` and `sasl.*`, only the key and trust stores change while it runs.
 
-Configs of topics, groups and client-metrics subscriptions, and the broker configs marked *while
-running*, are changed with `headwater config alter` or any other admin client.
+Configs of topics and groups, and the broker configs marked *while running*, are changed with
+`headwater config alter` or any other admin client. Unlike Kafka, a broker refuses a change that would take no effect,
+and names the right spelling. That includes an unknown name or listener, a change of `listeners`, and a subscription to
+client metrics. Kafka's tuning settings pass. `headwater cluster health` fails for a stored config without effect.
 
 ## The columns
 

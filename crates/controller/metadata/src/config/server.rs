@@ -14,7 +14,7 @@ use super::quorum::{QuorumSettings, VoterAddress};
 use super::secrets::Redacted;
 use super::sources::{
     Setting, SourceError, SourceLocation, container_default_listeners, from_assignment,
-    from_environment, from_kafka_environment, from_properties, from_toml,
+    from_environment, from_kafka_environment, from_properties, from_toml, repeats,
 };
 use super::warnings::Warning;
 use super::{protections, providers};
@@ -311,6 +311,13 @@ impl ServerConfigBuilder {
         self.file.into_iter().map(|setting| (setting.name, setting.value)).collect()
     }
 
+    /// A text for each name that has two different values in the file, or in the command line's assignments. The later
+    /// value wins. One source may override another.
+    pub fn repeats(&self) -> Vec<String> {
+        let assigned = self.assignments.iter().filter(|it| it.location != SourceLocation::Program);
+        [repeats(self.file.iter()), repeats(assigned)].concat()
+    }
+
     /// Declares the settings that belong to other parts of the program. Their config provider references are resolved,
     /// but they are not validated and cause no warnings.
     pub fn unchecked(self, unchecked: Vec<String>) -> ServerConfigBuilder {
@@ -424,7 +431,7 @@ impl Default for ServerConfig {
             log_dirs_create: true,
             rack: None,
             metrics_listener: Some(MetricsListener { host: "127.0.0.1".to_owned(), port: 9404 }),
-            metrics_remote_changes: true,
+            metrics_remote_changes: false,
             worker_threads: None,
             warnings: Vec::new(),
             doubts: Vec::new(),

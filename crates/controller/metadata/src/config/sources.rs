@@ -119,6 +119,20 @@ pub(super) fn from_properties(file: &str, text: &str) -> Result<Vec<Setting>, So
         .collect())
 }
 
+/// A text for each name that has two different values among the settings of one source.
+pub(super) fn repeats<'a>(settings: impl Iterator<Item = &'a Setting>) -> Vec<String> {
+    let (mut source, mut items) = (String::new(), Vec::new());
+    for Setting { name, value, location } in settings {
+        let (place, line) = match location {
+            SourceLocation::File { file, line } => (file.clone(), *line),
+            other => (other.to_string(), None),
+        };
+        source = place;
+        items.push((name.as_str(), value.as_str(), line));
+    }
+    properties::repeats(items).iter().map(|repeat| format!("{source}: {repeat}")).collect()
+}
+
 /// Parses settings from TOML. Keys may be dotted or nested in tables. Lists become comma-separated strings.
 pub(super) fn from_toml(file: &str, text: &str) -> Result<Vec<Setting>, SourceError> {
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| SourceError::Toml {

@@ -52,6 +52,23 @@ pub enum Warning {
     },
 }
 
+impl Warning {
+    /// Whether the user expects an effect that the setting does not have. Kafka's tuning settings change no result, and
+    /// a variable that resembles no setting may be meant for another program.
+    pub fn is_ineffective(&self) -> bool {
+        match self {
+            Warning::Unknown {
+                place: SourceLocation::Environment { .. }, nearest: None, ..
+            } => false,
+            Warning::Unknown { name, .. } => !headwater_settings::is_harmless(name),
+            Warning::Removed { instead, .. } => !instead.contains("delete the line"),
+            Warning::Inapplicable { .. }
+            | Warning::NotYet { .. }
+            | Warning::ControllerListener { .. } => false,
+        }
+    }
+}
+
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -110,6 +110,21 @@ checks! {
             remedy: "check the network between them, and the broker's address for the inter-broker listener in \
                 advertised.listeners",
         }
+        INEFFECTIVE_SETTINGS: Warning {
+            kind: "ineffective_settings",
+            message: "settings in a server's files that take no effect",
+            details: "A name is unknown, or a key has two values and the last one wins. Each broker reports for its \
+                process, and `--service` adds a service in another one. `--brokers-only` and `--before-stop` ignore it.",
+            remedy: "correct or delete these lines, test the file with `--check`, and restart the server",
+        }
+        INEFFECTIVE_ENTRIES: Warning {
+            kind: "ineffective_entries",
+            message: "ACLs, quotas, users, configs and patterns that take no effect",
+            details: "The brokers refuse such an entry, but an earlier release, a mirror or a migration may have \
+                stored it. Repair a mirror's copy at its source. `--brokers-only` and `--before-stop` ignore it.",
+            remedy: "run the command that the finding prints for each entry, as a user who may describe the configs \
+                and all topics. Correct an entry of a node's settings in its file, and restart the node",
+        }
         CLOCK_SKEW: Warning {
             kind: "clock_skew",
             message: "brokers whose system clock is wrong",
@@ -556,6 +571,20 @@ checks! {
             remedy: "`headwater connector describe NAME` shows the cause. The task continues when that is fixed. A \
                 converter gets the worker's login only for the worker's registry or that of another worker's node",
         }
+        CONNECTOR_SETTINGS: Warning {
+            kind: "connector_settings",
+            message: "connectors with settings that take no effect",
+            details: "An earlier release or another worker has stored the config, and the connector runs without \
+                these settings. They may be masks or filters.",
+            remedy: "`headwater connector describe NAME` gives the right spelling. Correct the connector's file, and \
+                run `headwater connector apply FILE`",
+        }
+        CONNECTOR_TOPIC_MISSING: Advice {
+            kind: "connector_topic_missing",
+            message: "sinks that wait for a topic that does not exist yet",
+            details: "",
+            remedy: "create the topic, or correct the sink's topics and run `headwater connector apply FILE`",
+        }
         ICEBERG_REFUSED: Warning {
             kind: "iceberg_refused",
             message: "topics whose Iceberg table has another owner",
@@ -646,6 +675,13 @@ checks! {
             details: "They have no more replicas than `min.insync.replicas`.",
             remedy: "`headwater partition reassign TOPIC --replication-factor N` shows a plan. You may have to add \
                 brokers first",
+        }
+        TOPICS_HIDDEN: Advice {
+            kind: "topics_hidden",
+            message: "topics that you may not describe",
+            details: "Their replicas are checked, and the findings name them by their ids. Their throttles, their tables \
+                and the services' state in them are not checked.",
+            remedy: "run the check as a user with DESCRIBE and DESCRIBE_CONFIGS on all topics",
         }
         CERTIFICATES_UNCHECKED: Advice {
             kind: "certificates_unchecked",

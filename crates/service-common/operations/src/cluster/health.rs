@@ -1,9 +1,10 @@
 //! Says whether a cluster is healthy, or whether it can go on without a node.
 
 use super::mirrors::Mirrors;
+use super::reports::Reports;
 use super::services::{Probes, Services};
 use super::survey::{Survey, survey};
-use super::{checks, memory, shares};
+use super::{checks, entries, memory, shares};
 use crate::layout::LOOK_EVERY;
 use crate::{Error, tier};
 use headwater_client::AdminClient;
@@ -14,11 +15,12 @@ use std::time::{Duration, Instant};
 pub use super::findings::{Finding, Severity};
 
 /// The findings that say that a part was not checked, each with the name of that part.
-const UNCHECKED: [(&str, &str); 4] = [
+const UNCHECKED: [(&str, &str); 5] = [
     (checks::TIER_UNCHECKED.kind, "store"),
     (checks::MIRRORS_UNCHECKED.kind, "mirrors"),
     (checks::SHARE_GROUPS_UNCHECKED.kind, "share groups"),
     (checks::SERVICES_UNCHECKED.kind, "services"),
+    (checks::TOPICS_HIDDEN.kind, "hidden topics"),
 ];
 
 /// The question.
@@ -44,7 +46,8 @@ pub struct Report {
     pub before_stop: Option<i32>,
     /// Whether the cluster only rehearses a restore.
     pub is_drill: bool,
-    /// The parts whose health is unknown, although `ok` may be true: `store`, `mirrors`, `share groups` or `services`.
+    /// The parts whose health is unknown, although `ok` may be true: `store`, `mirrors`, `share groups`, `services` or
+    /// `hidden topics`.
     pub unchecked: Vec<&'static str>,
     /// The findings, the worst first.
     pub findings: Vec<Finding>,
@@ -88,6 +91,7 @@ async fn judge(
     let always = [
         checks::DRILL.finding(Vec::from_iter(is_drill.then(|| survey.cluster_id.clone()))),
         unchecked_store(&survey.tier),
+        checks::TOPICS_HIDDEN.finding(survey.layout.hidden.keys().cloned().collect()),
     ];
     let mut of_memory = memory::findings::findings(&survey.reports);
     let findings = match options.before_stop {
@@ -99,18 +103,22 @@ async fn judge(
             findings
         }
         None => {
-            let (mirrors, services, probes, shares) = tokio::join!(
+            let (mirrors, services, probes, shares, entries) = tokio::join!(
                 Box::pin(Mirrors::read(admin)),
                 Services::read(admin, &survey.layout),
                 Probes::ask(admin, &options.service_urls),
-                shares::findings(admin, &survey.layout)
+                shares::findings(admin, &survey.layout),
+                Box::pin(entries::finding(admin, &survey.layout))
             );
             survey.services = services;
             survey.services.read_only = mirrors.read_only_topics();
             survey.services.read_risks(admin).await;
             of_memory.iter_mut().for_each(|finding| probes.add_subjects(finding));
-            let more = always.into_iter().chain(of_memory).chain(mirrors.findings(is_drill));
-            survey.findings_with(more.chain([probes.not_ready()]).chain(shares))
+            let mut of_files = ineffective_settings(&survey.reports);
+            probes.add_subjects(&mut of_files);
+            let more = always.into_iter().chain(of_memory).chain([of_files]);
+            let more = more.chain(mirrors.findings(is_drill));
+            survey.findings_with(more.chain([probes.not_ready(), entries]).chain(shares))
         }
     };
     let ok = findings.iter().all(|finding| finding.severity == Severity::Advice);
@@ -123,6 +131,13 @@ async fn judge(
         unchecked,
         findings,
     })
+}
+
+fn ineffective_settings(reports: &Reports) -> Finding {
+    let subjects = reports.answered.iter().flat_map(|(id, report)| {
+        report.health.ineffective_settings.iter().map(move |text| format!("{id} ({text})"))
+    });
+    checks::INEFFECTIVE_SETTINGS.finding(subjects.collect())
 }
 
 /// A broker without tiered storage has nothing to report.

@@ -36,6 +36,10 @@ impl Connector for FileSink {
         &[FILE]
     }
 
+    fn declares_all_settings(&self) -> bool {
+        true
+    }
+
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         let (folders, path) = (self.0.clone(), PathBuf::from(settings.text(FILE)));
         let outcome = blocking(move || folders.locate(&path)).await;

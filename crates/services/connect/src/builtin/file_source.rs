@@ -9,7 +9,7 @@ use bytes::Bytes;
 use headwater_connector::internal::Folders;
 use headwater_connector::{
     Batch, ByteString, Connector, Data, Error, Finding, Json, Kind, Record, Setting, Settings,
-    Source, SourceContext, async_trait, json,
+    Source, SourceContext, Syntax, async_trait, json,
 };
 use headwater_formats::{SchemaBuilder, Type};
 use std::fs::File;
@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const FILE: Setting =
     Setting::text("file", "The file to read. The worker must allow its directory.").required();
 pub(super) const TOPIC: Setting =
-    Setting::text("topic", "The topic that gets the lines.").required();
+    Setting::text("topic", "The topic that gets the lines.").required().of(Syntax::Topic);
 const BATCH: Setting = Setting::new("batch.size", Kind::Int, "The most lines in one batch.")
     .or("2000")
     .between(1, i32::MAX as i64);
@@ -54,6 +54,10 @@ impl Connector for FileSource {
 
     fn settings(&self) -> &'static [Setting] {
         &[FILE, TOPIC, BATCH]
+    }
+
+    fn declares_all_settings(&self) -> bool {
+        true
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {

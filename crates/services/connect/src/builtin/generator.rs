@@ -4,14 +4,16 @@ use super::datagen::Quickstart;
 use crate::connector_config::CLASS;
 use headwater_connector::{
     Batch, ByteString, Connector, Data, Error, Json, Kind, Record, Setting, Settings, Source,
-    SourceContext, async_trait, json,
+    SourceContext, Syntax, async_trait, json,
 };
 use headwater_formats::{Decimal, FormatError, Schema, SchemaBuilder, Type, Value};
 use headwater_types::SplitMix64;
 use std::time::Duration;
 
-pub(super) const TOPIC: Setting =
-    Setting::text("kafka.topic", "The topic that gets the records.").required().also(&["topic"]);
+pub(super) const TOPIC: Setting = Setting::text("kafka.topic", "The topic that gets the records.")
+    .required()
+    .also(&["topic"])
+    .of(Syntax::Topic);
 const SAMPLE: Setting = Setting::text("quickstart", "The kind of the records.")
     .or("orders")
     .one_of(&["orders", "users", "pageviews"]);
@@ -49,6 +51,10 @@ impl Connector for Generator {
 
     fn settings(&self) -> &'static [Setting] {
         &[TOPIC, SAMPLE, INTERVAL, ITERATIONS, SEED, OWN_SCHEMA]
+    }
+
+    fn declares_all_settings(&self) -> bool {
+        true
     }
 }
 

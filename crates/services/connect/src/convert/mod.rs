@@ -127,6 +127,11 @@ pub(crate) fn plugins() -> &'static [(&'static str, bool, &'static [Setting])] {
     &PLUGINS
 }
 
+/// The table of the converter with this class or alias.
+pub(crate) fn settings(class: &str) -> Option<&'static [Setting]> {
+    Class::find(class, false).or_else(|_| Class::find(class, true)).ok().map(Class::settings)
+}
+
 /// A warning for each of the `properties` that the converter `class` does not read.
 pub(crate) fn warnings(class: &str, properties: &Properties) -> Vec<Finding> {
     let Ok(class) = Class::find(class, false).or_else(|_| Class::find(class, true)) else {
@@ -135,7 +140,33 @@ pub(crate) fn warnings(class: &str, properties: &Properties) -> Vec<Finding> {
     let is_of_client =
         |name: &&str| matches!(class, Class::Registry(_)) && RegistryClient::reads(name);
     let names = properties.keys().map(String::as_str).filter(|name| !is_of_client(name));
-    Settings::unknown(class.settings(), names)
+    let mut findings = Settings::unknown(class.settings(), names);
+    for finding in &mut findings {
+        finding.is_ineffective = !is_habit(&finding.name);
+    }
+    findings.extend(Settings::ineffective(class.settings(), properties));
+    findings
+}
+
+/// Whether a setting would change the converter `class` that has these `properties`.
+pub(crate) fn would_change(class: &str, properties: &Properties, name: &str, value: &str) -> bool {
+    let Ok(class) = Class::find(class, false).or_else(|_| Class::find(class, true)) else {
+        return false;
+    };
+    let default = match class.settings().iter().find(|it| it.has_name(name)) {
+        Some(setting) if setting.is_ignored => return false,
+        Some(setting) => setting.default,
+        None if matches!(class, Class::Registry(_)) && RegistryClient::reads(name) => None,
+        None => return !is_habit(name),
+    };
+    let current = properties.get(name).map(String::as_str).or(default);
+    current.is_none_or(|it| !it.trim().eq_ignore_ascii_case(value.trim()))
+}
+
+/// Published configs give these settings to every converter. They change nothing in a format that lacks them.
+fn is_habit(name: &str) -> bool {
+    ["schemas.enable", "schema.registry.url", "enhanced.avro.schema.support"].contains(&name)
+        || RegistryClient::reads(name)
 }
 
 /// A key, a value or a header cannot be converted.

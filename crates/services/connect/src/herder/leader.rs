@@ -15,8 +15,9 @@ use crate::storage::config::{
 };
 use crate::storage::status::{Key, State};
 use crate::storage::{LogWriter, Record};
-use headwater_connector::{Json, Properties};
+use headwater_connector::{Json, Properties, json};
 use headwater_http::{Principal, StartError};
+use headwater_operations::services::INEFFECTIVE;
 use headwater_state_topic::{Fencing, WriteError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,6 +70,8 @@ pub(super) struct Leader {
     retry_at: Option<Instant>,
     /// Each holds for one config record and one restart record.
     verdicts: BTreeMap<String, ((i64, Option<i64>), Verdict)>,
+    /// The names of each connector's settings that take no effect, from its last verdict.
+    ineffective: BTreeMap<String, Vec<String>>,
 }
 
 impl Leader {
@@ -83,6 +86,7 @@ impl Leader {
             spent: None,
             retry_at: None,
             verdicts: BTreeMap::new(),
+            ineffective: BTreeMap::new(),
         }
     }
 
@@ -342,6 +346,7 @@ impl Leader {
         });
         let Some((stored, target, has_uncommitted)) = found else {
             self.verdicts.remove(name);
+            self.ineffective.remove(name);
             return shared.reports.release(|it| *it == key);
         };
         let tasks = match target {
@@ -368,6 +373,13 @@ impl Leader {
                 shared.reports.set(key, State::Stopped, reason);
             }
         }
+        // A stopped connector gets no verdict, and does no harm.
+        let names = self
+            .ineffective
+            .get(name)
+            .filter(|it| !it.is_empty() && target != TargetState::Stopped);
+        let details = names.map(|names| json!({INEFFECTIVE: names}));
+        shared.reports.replace_details(&Key::Connector(name.to_owned()), details);
     }
 
     async fn write_tasks(
@@ -414,6 +426,10 @@ impl Leader {
         for warning in &checked.warnings {
             tracing::warn!(connector = name, "{warning}");
         }
+        // The worker has written the config of a topic's table.
+        let is_users = !crate::iceberg::is_managed(&config);
+        let ineffective = checked.warnings.iter().filter(|it| it.is_ineffective && is_users);
+        self.ineffective.insert(name.to_owned(), ineffective.map(|it| it.name.clone()).collect());
         let is_source = matches!(checked.plugin, Some(Plugin::Source(_)));
         let verdict = match checked.errors.as_slice() {
             [] => runtime

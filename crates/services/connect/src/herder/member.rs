@@ -335,11 +335,11 @@ impl Member {
         }
     }
 
-    /// Other workers show the details, and `cluster health` looks in them for tasks that restart.
+    /// Other workers show the details, and `cluster health` looks in them for tasks that restart or lack a topic.
     fn report_details(&self) {
         let Some(group) = &self.group else { return };
         for ((connector, task), handle) in &*self.shared.handles.lock() {
-            if group.size() > 1 || handle.has_had_transient_error() {
+            if group.size() > 1 || handle.has_had_trouble() {
                 let key = Key::Task(connector.clone(), *task);
                 self.shared.reports.set_details(&key, handle.details());
             }

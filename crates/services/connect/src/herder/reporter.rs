@@ -148,11 +148,18 @@ impl Reports {
     }
 
     pub fn set_details(&self, key: &Key, details: Json) {
-        self.change(|board| {
-            if let Some(own) = board.own.get_mut(key) {
-                own.status.details = Some(details);
-            }
-        });
+        self.replace_details(key, Some(details));
+    }
+
+    pub fn replace_details(&self, key: &Key, details: Option<Json>) {
+        let is_news = self.board.lock().own.get(key).is_some_and(|it| it.status.details != details);
+        if is_news {
+            self.change(|board| {
+                if let Some(own) = board.own.get_mut(key) {
+                    own.status.details = details;
+                }
+            });
+        }
     }
 
     /// Sets the details of a table's task only if health would judge them differently. So an idle table writes nothing.

@@ -8,6 +8,7 @@ use super::{Api, limited};
 use crate::herder::{ConnectorInfo, Submission, TargetState, held_reason};
 use crate::iceberg::refuse_marker;
 use axum::http::{HeaderValue, StatusCode, header};
+use headwater_connector::internal::json_repeats;
 use headwater_connector::{Definition, Finding, Json, Properties, json};
 use headwater_http::{Operation, Permissions, Resource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -71,8 +72,9 @@ impl Api {
     }
 
     pub(super) async fn create(&self, caller: &Permissions, body: &str) -> Outcome {
+        refuse_repeats(body)?;
         let Creation { name, config, initial_state } = read(body)?;
-        let state = match initial_state.map(|it| it.to_ascii_uppercase()).as_deref() {
+        let state = match initial_state.as_ref().map(|it| it.to_ascii_uppercase()).as_deref() {
             None => None,
             Some("RUNNING") => Some(TargetState::Started),
             Some("PAUSED") => Some(TargetState::Paused),
@@ -90,8 +92,10 @@ impl Api {
             Some(other) => other.to_string(),
         };
         caller.need(Operation::AlterConfigs, Resource::Connector(&name))?;
-        let config = without_null(given(config.get())?)?;
-        self.put(caller, &name, config, Submission::Create, state).await
+        let config = self.admitted(caller, &name, without_null(given(config.get())?)?).await?;
+        let body = json!({"name": name, "config": config, "initial_state": initial_state});
+        let outcome = self.put(caller, &name, config, Submission::Create, state).await;
+        outcome.map_err(|it| it.forwarding(&body))
     }
 
     pub(super) async fn act(
@@ -111,9 +115,12 @@ impl Api {
                 ok(&self.info(name, &stored.config, stored.tasks.len()))
             }
             Action::Delete => empty(herder.delete(name).await.map(|()| StatusCode::NO_CONTENT)?),
-            Action::Config => ok(&json!(self.stored(name).await?.config)),
+            Action::Config => ok(&json!(self.masked(&self.stored(name).await?.config).config)),
             Action::PutConfig => {
-                self.put(caller, name, without_null(given(body)?)?, Submission::Replace, None).await
+                let config = self.admitted(caller, name, without_null(given(body)?)?).await?;
+                let body = json!(config);
+                let outcome = self.put(caller, name, config, Submission::Replace, None).await;
+                outcome.map_err(|it| it.forwarding(&body))
             }
             Action::PatchConfig => self.patch(caller, name, given(body)?).await,
             Action::Status => {
@@ -122,7 +129,8 @@ impl Api {
                 ok(&self.status(caller, name, &stored, &status))
             }
             Action::Tasks => {
-                let tasks = self.stored(name).await?.tasks.into_iter().enumerate();
+                let ConnectorInfo { config, tasks, .. } = self.stored(name).await?;
+                let tasks = tasks.iter().map(|task| self.masked_task(&config, task)).enumerate();
                 ok(&tasks
                     .map(|(task, it)| json!({"id": task_id(name, task), "config": it}))
                     .collect())
@@ -131,7 +139,9 @@ impl Api {
                 let status = herder.status(name).and_then(|mut it| it.tasks.remove(&task));
                 let missing =
                     || Refusal::missing(format!("No status found for task {name}-{task}"));
-                ok(&part_status(caller, name, Some(task), &status.ok_or_else(missing)?))
+                let status = status.ok_or_else(missing)?;
+                let secrets = self.masked(&self.stored(name).await?.config).secrets;
+                ok(&part_status(caller, name, Some(task), &status, &secrets))
             }
             Action::Restart { include_tasks, only_failed } => {
                 let status = herder.restart(name, include_tasks, only_failed).await?;
@@ -177,7 +187,16 @@ impl Api {
                 self.need_group(caller, name, Operation::Describe).await?;
                 let config = self.stored(name).await?.config;
                 let offsets = self.runtime.offsets(name, &config).await.map_err(Refusal::failed)?;
-                let entry = |(partition, offset): (Json, Json)| json!({"partition": partition, "offset": offset});
+                let is_hidden =
+                    |topic: &str| !caller.allows(Operation::Describe, Resource::Topic(topic));
+                let entry = |(mut partition, offset): (Json, Json)| {
+                    if let Some(topic) = partition.get_mut("kafka_topic")
+                        && topic.as_str().is_some_and(is_hidden)
+                    {
+                        *topic = json!(headwater_client::protocol::types::hidden::NAMELESS);
+                    }
+                    json!({"partition": partition, "offset": offset})
+                };
                 ok(&json!({"offsets": offsets.into_iter().map(entry).collect::<Json>()}))
             }
             Action::AlterOffsets => {
@@ -257,14 +276,27 @@ impl Api {
     async fn patch(&self, caller: &Permissions, name: &str, changes: Given) -> Outcome {
         let _alone = self.patches.lock().await;
         self.herder.catch_up().await;
-        let mut config = self.stored(name).await?.config;
-        for (setting, value) in changes {
+        // The settings that the patch leaves out count as sent back, so their secrets follow no new address either.
+        let mut config = self.masked(&self.stored(name).await?.config).config;
+        for (setting, value) in &changes {
             match value {
-                Some(value) => config.insert(setting, value),
-                None => config.remove(&setting),
+                Some(value) => config.insert(setting.clone(), value.clone()),
+                None => config.remove(setting),
             };
         }
-        self.put(caller, name, config, Submission::Replace, None).await
+        let config = self.admitted(caller, name, config).await?;
+        let body: Json = changes.keys().map(|it| (it.clone(), json!(config.get(it)))).collect();
+        let outcome = self.put(caller, name, config, Submission::Replace, None).await;
+        outcome.map_err(|it| it.forwarding(&body))
+    }
+
+    async fn admitted(
+        &self,
+        caller: &Permissions,
+        name: &str,
+        given: Properties,
+    ) -> Result<Properties, Refusal> {
+        self.admit(caller, Some(name), &given).await?.map_err(|errors| invalid(&errors))
     }
 
     /// The caller becomes the author of the whole config, and inherits nothing from the earlier one.
@@ -286,10 +318,13 @@ impl Api {
             return Err(invalid(&[Finding::new(NAME, "it must have no control characters")]));
         }
         self.runtime.authorize(caller, &config).map_err(Refusal::forbidden)?;
-        let errors = match self.herder.is_held(name) {
-            true => refuse_marker(&config).unwrap_or_else(|| self.runtime.check(&config)).errors,
-            false => self.runtime.validate(&config).await.errors,
+        let checked = match self.herder.is_held(name) {
+            true => refuse_marker(&config).unwrap_or_else(|| self.runtime.check(&config)),
+            false => self.runtime.validate(&config).await,
         };
+        // A deployment may send a config of an earlier release again.
+        let is_stored = self.herder.connector(name).is_some_and(|it| it.config == config);
+        let errors = if is_stored { checked.errors } else { checked.of_new_config().errors };
         if !errors.is_empty() {
             return Err(invalid(&errors));
         }
@@ -314,7 +349,8 @@ impl Api {
 
     fn info(&self, name: &str, config: &Properties, tasks: usize) -> Json {
         let tasks: Json = (0..tasks).map(|task| task_id(name, task)).collect();
-        json!({"name": name, "config": config, "tasks": tasks, "type": self.type_of(config)})
+        let shown = self.masked(config).config;
+        json!({"name": name, "config": shown, "tasks": tasks, "type": self.type_of(config)})
     }
 }
 
@@ -344,7 +380,12 @@ fn read<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, Refusal> {
     value.map_err(Refusal::malformed)
 }
 
+fn refuse_repeats(body: &str) -> Result<(), Refusal> {
+    json_repeats(body).first().map_or(Ok(()), |repeat| Err(Refusal::invalid(repeat)))
+}
+
 pub(super) fn given(body: &str) -> Result<Given, Refusal> {
+    refuse_repeats(body)?;
     Definition::changes(body).map_err(|reason| match reason.starts_with("config must be") {
         true => Refusal::malformed(
             "this path takes the settings alone, without name and config around them",

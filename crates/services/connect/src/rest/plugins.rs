@@ -3,10 +3,10 @@
 use super::answer::Refusal;
 use super::connectors::{given, split_nulls};
 use super::{Api, VERSION};
-use crate::connector_config::{COMMON, NAME, SINK, SOURCE};
+use crate::connector_config::{COMMON, Checked, NAME, SINK, SOURCE};
 use crate::plugins::Plugin;
 use crate::reference::{helpers, kind_name};
-use headwater_connector::{Finding, Json, Kind, Properties, Setting, json};
+use headwater_connector::{Finding, Json, Properties, Setting, json};
 use headwater_http::{Operation, Permissions, Resource};
 
 const CLASS: &str = "connector.class";
@@ -68,11 +68,18 @@ impl Api {
             )));
         }
         // A config without a name is invalid, so its validation connects nowhere.
-        if let Some(name) = config.get(NAME.name).filter(|it| !it.trim().is_empty()) {
+        let name = config.get(NAME.name).map(String::as_str).filter(|it| !it.trim().is_empty());
+        if let Some(name) = name {
             caller.need(Operation::AlterConfigs, Resource::Connector(name))?;
         }
-        self.runtime.authorize(caller, &config).map_err(Refusal::forbidden)?;
-        let checked = self.runtime.validate(&config).await;
+        let checked = match self.admit(caller, name, &config).await? {
+            Ok(whole) => {
+                self.runtime.authorize(caller, &whole).map_err(Refusal::forbidden)?;
+                self.runtime.validate(&whole).await.of_new_config()
+            }
+            Err(errors) => Checked { errors, ..Checked::default() },
+        };
+        let shown = self.masked(&config).config;
         errors.extend(checked.errors);
 
         let mut all = connector_rows(&plugin);
@@ -92,7 +99,7 @@ impl Api {
         }
         let mut groups: Vec<&str> = all.iter().map(|row| row.group.as_str()).collect();
         groups.dedup();
-        let entry = |(order, row): (usize, &Row)| json!({"definition": row.definition(order), "value": row.value(&config, &errors)});
+        let entry = |(order, row): (usize, &Row)| json!({"definition": row.definition(order), "value": row.value(&shown, &errors)});
         Ok(json!({
             "name": named,
             "error_count": errors.len(),
@@ -104,7 +111,7 @@ impl Api {
 }
 
 /// The table of a converter, a transform or a predicate.
-fn helper_settings(class: &str) -> Option<&'static [Setting]> {
+pub(super) fn helper_settings(class: &str) -> Option<&'static [Setting]> {
     let is_it = |full: &str| full == class.trim() || full.rsplit('.').next() == Some(class.trim());
     helpers().into_iter().find(|it| is_it(it.class)).map(|it| it.settings)
 }
@@ -147,12 +154,10 @@ impl Row {
         })
     }
 
-    fn value(&self, config: &Properties, errors: &[Finding]) -> Json {
-        let Setting { name, kind, default, choices, .. } = self.setting;
-        let value = match config.get(&self.name).filter(|_| !name.is_empty()) {
-            Some(_) if kind == Kind::Password => Some("[hidden]"),
-            given => given.map(String::as_str).or(default),
-        };
+    fn value(&self, shown: &Properties, errors: &[Finding]) -> Json {
+        let Setting { name, default, choices, .. } = self.setting;
+        let value = shown.get(&self.name).filter(|_| !name.is_empty());
+        let value = value.map(String::as_str).or(default);
         let errors = errors.iter().filter(|it| it.name == self.name).map(|it| it.message.as_str());
         json!({
             "name": self.name,

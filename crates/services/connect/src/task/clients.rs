@@ -231,7 +231,10 @@ impl Layers<'_> {
             };
             match &error {
                 ConfigError::Unknown { name, .. } if all.remove(name).is_some() => {
-                    self.checked.warnings.push(Finding::new(full(name), &error));
+                    let mut finding = Finding::new(full(name), &error);
+                    // The worker reports its own settings, once for all connectors.
+                    finding.is_ineffective = overrides.contains_key(name) || self.config.is_empty();
+                    self.checked.warnings.push(finding);
                     continue;
                 }
                 ConfigError::NotSupported { name, .. } | ConfigError::Value { name, .. } => {

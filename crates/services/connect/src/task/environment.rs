@@ -109,7 +109,7 @@ impl Environment {
     }
 
     /// The defaults of the tasks must work for a connector that overrides nothing. It gives the warnings.
-    pub fn check_defaults(&self) -> Result<Vec<String>, String> {
+    pub fn check_defaults(&self) -> Result<Vec<Finding>, String> {
         let (mut checked, none) = (Checked::default(), Properties::new());
         match registry::check(&self.properties) {
             Ok(warning) => checked.warnings.extend(warning),
@@ -120,7 +120,18 @@ impl Environment {
         if !checked.errors.is_empty() {
             return Err(self.secrets.hide(&joined(&checked.errors)));
         }
-        Ok(checked.warnings.iter().map(|it| self.secrets.hide(&it.to_string())).collect())
+        for name in ["key.converter", "value.converter", "header.converter"] {
+            let (class, prefix) = (self.properties.get(name), format!("{name}."));
+            let own = below(&self.properties, &prefix);
+            let unknown = class.into_iter().flat_map(|it| crate::convert::warnings(it, &own));
+            checked
+                .warnings
+                .extend(unknown.filter(|it| it.is_ineffective).map(|it| it.below(&prefix)));
+        }
+        for warning in &mut checked.warnings {
+            warning.message = self.secrets.hide(&warning.message);
+        }
+        Ok(checked.warnings)
     }
 
     pub fn new(config: &WorkerConfig) -> Result<Self, Vec<Finding>> {

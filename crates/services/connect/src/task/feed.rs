@@ -1,6 +1,7 @@
 //! The consumer of a sink task. It stays in its group while the sink is slow, paused or restarting.
 
 use super::clients::consumer_error;
+use super::creation::missing;
 use super::guard::Guard;
 use super::positions::{Memory, Positions, refresh};
 use super::status::{Reading, Status};
@@ -138,6 +139,8 @@ impl Feed {
         watchers.spawn(
             watch_ends(Arc::clone(&status), admin.clone(), consumer.handle(), isolation).boxed(),
         );
+        let topics = config.common.list(TOPICS).into_iter().map(str::to_owned).collect();
+        watchers.spawn(watch_missing(Arc::clone(&status), admin.clone(), topics).boxed());
         let (group, reset) =
             (settings.group.map(|it| it.id).unwrap_or_default(), settings.offset_reset);
         Ok(Self {
@@ -337,6 +340,20 @@ async fn watch_topics(
             names.send_replace(now);
         }
         sleep(metadata_age.clamp(TOPICS_PAUSE, TOPICS_EVERY)).await;
+    }
+}
+
+/// A sink may precede its topics, but a misspelt name looks the same. So its status names them until they exist.
+async fn watch_missing(status: Arc<Status>, admin: AdminClient, mut topics: Vec<String>) {
+    while !topics.is_empty() {
+        if let Ok(absent) = missing(&admin, topics.clone()).await {
+            topics = absent;
+            let mut shown = status.missing_topics.lock();
+            if shown.is_some() || !topics.is_empty() {
+                *shown = Some(topics.clone());
+            }
+        }
+        sleep(ENDS_EVERY).await;
     }
 }
 

@@ -129,9 +129,12 @@ impl TaskHandle {
         self.aim(Target::Pause);
     }
 
-    pub fn has_had_transient_error(&self) -> bool {
-        let Status { is_restarting, restarts, .. } = &*self.status;
-        is_restarting.load(Ordering::Relaxed) || restarts.load(Ordering::Relaxed) > 0
+    /// Whether the task has ever met a transient error or a missing topic.
+    pub fn has_had_trouble(&self) -> bool {
+        let Status { is_restarting, restarts, missing_topics, .. } = &*self.status;
+        is_restarting.load(Ordering::Relaxed)
+            || restarts.load(Ordering::Relaxed) > 0
+            || missing_topics.lock().is_some()
     }
 
     pub fn resume(&self) {
@@ -270,6 +273,10 @@ impl Runtime {
     /// A sink's group, if it is not `connect-NAME`.
     pub fn other_group(&self, name: &str, config: &Properties) -> Option<String> {
         requirements::other_group(&self.named(name, config).ok()?)
+    }
+
+    pub fn providers(&self) -> &crate::providers::Providers {
+        &self.0.worker.providers
     }
 
     pub fn plugins(&self) -> &Plugins {

@@ -4,7 +4,9 @@ use super::environment::below;
 use super::guard::Guard;
 use super::registry;
 use crate::connector_config::Checked;
-use crate::convert::{ConvertError, Converter, HeaderConverter, KeyDecoder, Part, for_reading};
+use crate::convert::{
+    ConvertError, Converter, HeaderConverter, KeyDecoder, Part, for_reading, would_change,
+};
 use crate::iceberg::is_managed;
 use bytes::Bytes;
 use headwater_connector::{ByteString, Data, Finding, Header, Origin, Properties, Record};
@@ -51,20 +53,24 @@ impl<C> Step<C> {
             Some(class) => {
                 let own = below(config, &prefix);
                 let unknown = crate::convert::warnings(&class, &own).into_iter();
-                let named = |it: Finding| Finding::new(format!("{prefix}{}", it.name), it.message);
-                checked.warnings.extend(unknown.map(named));
+                checked.warnings.extend(unknown.map(|it| it.below(&prefix)));
                 (class, own, registry::Origin::Connector)
             }
             None => {
-                let idle = config.keys().filter(|it| it.starts_with(&prefix));
-                let message = format!("it is ignored unless the connector also sets {name}");
-                checked.warnings.extend(idle.map(|it| Finding::new(it, &message)));
                 let class = class_in(worker).unwrap_or_else(|| default.to_owned());
                 (class, below(worker, &prefix), registry::Origin::Worker)
             }
         };
         let is_privileged = registry::inherit(worker, &mut properties, origin)
             || origin == registry::Origin::Worker;
+        if origin == registry::Origin::Worker {
+            let message = format!("it is ignored unless the connector also sets {name}");
+            for (setting, value) in below(config, &prefix) {
+                let mut finding = Finding::new(&setting, &message).below(&prefix);
+                finding.is_ineffective = would_change(&class, &properties, &setting, &value);
+                checked.warnings.push(finding);
+            }
+        }
         let converter = new(&class, &properties).map_err(|mut findings| {
             for finding in &mut findings {
                 finding.name = match finding.name.as_str() {

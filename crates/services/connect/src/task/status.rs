@@ -6,6 +6,7 @@ use super::{Secrets, hide_json};
 use headwater_connector::{Error, Json, Progress, json};
 use headwater_consumer::{ConsumerHandle, TopicPartition};
 use headwater_operations::cluster::tables::BACKLOG_MS;
+use headwater_operations::services::MISSING_TOPICS;
 use pace::Pace;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -75,6 +76,8 @@ pub(super) struct Status {
     /// The newest comes last.
     pub offset_warnings: Mutex<VecDeque<String>>,
     pub reading: Mutex<Option<Reading>>,
+    /// The sink's topics that do not exist. It is `None` if none has ever been missing.
+    pub missing_topics: Mutex<Option<Vec<String>>>,
     pub pace: Mutex<Pace>,
 }
 
@@ -147,6 +150,10 @@ impl Status {
             ("restarting", json!(self.is_restarting.load(Ordering::Relaxed))),
             ("lag", json!(lag)),
             (BACKLOG_MS, json!(backlog_ms)),
+            (
+                MISSING_TOPICS,
+                json!(self.missing_topics.lock().as_ref().filter(|it| !it.is_empty())),
+            ),
             ("offset_warnings", json!(warnings)),
             ("last_error", json!(error)),
             ("last_error_time_ms", json!(time)),

@@ -11,7 +11,6 @@ use crate::config::{
 use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
 use crate::refusal::{Outcome, Refusal};
 use headwater_client::internal::http::{Authorization, Call, ServiceClient};
-use headwater_client::read_properties;
 use headwater_http::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
 use headwater_settings::{Settings, below, full_name};
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
@@ -41,9 +40,10 @@ impl ConnectApi {
             .map_err(|error| ConfigError(format!("{URL}: {error}")))?;
         let login = || {
             let wrong = || ConfigError(format!("{LOGIN_FILE} must have a username and a password"));
-            let entries = read_properties(own.get(LOGIN_FILE).ok_or_else(wrong)?).map_err(plain)?;
+            let path = own.get(LOGIN_FILE).ok_or_else(wrong)?;
+            let entries = headwater_http::read_service_file(path.as_ref()).map_err(plain)?;
             let get =
-                |name| entries.iter().find(|it| it.0 == name).map(|it| &it.1).ok_or_else(wrong);
+                |name| entries.iter().rfind(|it| it.0 == name).map(|it| &it.1).ok_or_else(wrong);
             Ok(Authorization::basic(format!("{}:{}", get("username")?, get("password")?)))
         };
         let has_login = !own.text(CONNECT_LOGIN_SOURCE).eq_ignore_ascii_case("none");

@@ -11,7 +11,7 @@ use crate::exit::Failures;
 use crate::options::Global;
 use clap::Subcommand;
 pub use list::remedy;
-pub use pair::parse_pair;
+pub use pair::{parse_pair, repeated_option};
 
 /// What to do with configs.
 #[derive(Debug, Subcommand)]

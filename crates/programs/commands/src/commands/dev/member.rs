@@ -3,8 +3,9 @@
 use super::secure::Secure;
 use crate::exit::Failure;
 use crate::output::{joined, printable};
+use headwater_types::private::Access;
 use rustix::process::{Pid, Signal, kill_process};
-use std::fs::{File, create_dir_all, read};
+use std::fs::read;
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -86,7 +87,11 @@ impl Member {
         }
         let protocol = if secure.is_some() { "SASL_SSL" } else { "PLAINTEXT" };
         for setting in settings(place, places, folder, protocol) {
-            command.args(["--set", &setting]);
+            // A node reports two values of one setting, and the user's is the one that counts.
+            let name = |it: &str| it.split('=').next().map(|name| name.trim().to_owned());
+            if set.iter().all(|given| name(given) != name(&setting)) {
+                command.args(["--set", &setting]);
+            }
         }
         for setting in set {
             command.args(["--set", setting]);
@@ -104,8 +109,9 @@ impl Member {
             Failure::failed(format!("the directory {} cannot be used: {error}", folder.display()))
                 .with_remedy("name another one with --folder")
         };
-        create_dir_all(folder).map_err(cannot_write)?;
-        let output = File::options().create(true).append(true).open(&log).map_err(cannot_write)?;
+        Access::Owner.create_dir(folder).map_err(cannot_write)?;
+        let output =
+            Access::Owner.file().create(true).append(true).open(&log).map_err(cannot_write)?;
         let errors = output.try_clone().map_err(cannot_write)?;
         // Ctrl-C in a terminal goes to this program alone, which then stops the brokers.
         command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(errors);

@@ -6,14 +6,14 @@ use crate::cluster::checks;
 use crate::cluster::findings::Finding;
 use crate::cluster::tables::TableFacts;
 use crate::iceberg;
-use crate::services::TopicKind;
+use crate::services::{INEFFECTIVE, MISSING_TOPICS, TopicKind};
 use headwater_client::admin::{GroupListing, GroupState};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Services {
     /// The findings, some of them without subjects.
-    pub fn findings(&self) -> [Finding; 14] {
+    pub fn findings(&self) -> [Finding; 16] {
         let facts = self.table_facts();
         let damaged = facts.iter().filter(|it| it.1.damaged_files > 0).map(|it| it.0.clone());
         let at_risk = self.tables.risks.iter().map(|(topic, risk)| format!("{topic} ({risk})"));
@@ -27,6 +27,8 @@ impl Services {
             checks::CONNECTOR_RETRYING.finding(self.tasks_where(|status| {
                 field(status, "/state") == "RUNNING" && field(status, "/details/restarting") == true
             })),
+            checks::CONNECTOR_SETTINGS.finding(self.listing("status-connector-", INEFFECTIVE)),
+            checks::CONNECTOR_TOPIC_MISSING.finding(self.listing("status-task-", MISSING_TOPICS)),
             checks::ICEBERG_REFUSED.finding(self.refused_tables()),
             checks::ICEBERG_PAUSED.finding(self.paused_tables()),
             checks::ICEBERG_UNSERVED.finding(self.unserved_tables()),
@@ -70,6 +72,16 @@ impl Services {
         let has_failed = |status: &[u8]| field(status, "/state") == "FAILED";
         let connectors = self.statuses("status-connector-").filter(|it| has_failed(it.1));
         connectors.map(|(name, _)| name.to_owned()).chain(self.tasks_where(has_failed)).collect()
+    }
+
+    /// The connectors or tasks whose status has names in this list of its details, each with those names.
+    fn listing(&self, prefix: &'static str, list: &str) -> Vec<String> {
+        let subject = |(name, status)| {
+            let names = field(status, &format!("/details/{list}"));
+            let names = Vec::from_iter(names.as_array()?.iter().filter_map(Value::as_str));
+            Some(format!("{name} ({})", names.join(", ")))
+        };
+        self.statuses(prefix).filter_map(subject).collect()
     }
 
     /// The tables that another cluster owns.

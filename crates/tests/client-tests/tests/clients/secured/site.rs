@@ -95,9 +95,14 @@ impl Site {
         })
     }
 
-    /// Writes a properties file, and reads it as a program does.
+    /// Writes a properties file, and reads it as a program does. A line of `text` replaces an earlier one with its key.
     pub fn file(&self, text: &str) -> Vec<(String, String)> {
-        self.write("properties", &self.fill(text));
+        let text = self.fill(text).replace("\\\n", "");
+        let lines = Vec::from_iter(text.lines().map(str::trim));
+        let key = |line: &str| line.split('=').next().map(str::to_owned);
+        let is_last = |at: usize| lines[at + 1..].iter().all(|it| key(it) != key(lines[at]));
+        let kept = (0..lines.len()).filter(|at| is_last(*at)).map(|at| lines[at]);
+        self.write("properties", &Vec::from_iter(kept).join("\n"));
         read_properties(self.folder.path().join("properties")).unwrap()
     }
 
