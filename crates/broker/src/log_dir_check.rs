@@ -1,9 +1,10 @@
-//! Checks the log directories before startup, and detects a metadata log that is no longer where the settings expect
-//! it.
+//! Checks the log directories at startup. It detects a metadata log that is no longer where the settings expect it, and
+//! a mode that lets other users in.
 
 use headwater_log::{Disk, LogDirError, MetadataLog, inspect_log_dir};
 use headwater_metadata::config::ServerConfig;
 use headwater_node::start::{self, OpenLogDirsError};
+use headwater_types::private;
 use std::path::{Path, PathBuf};
 
 /// Checks the log directories. If the metadata log is not in the configured directory but in another one, a single node
@@ -28,6 +29,22 @@ pub(crate) fn check(
     Ok(Some(format!(
         "{shown}: {problem}. Otherwise this node waits until it can copy the metadata from another controller"
     )))
+}
+
+/// Closes the directories that are known to hold this node's data. A mistyped path must keep its mode.
+pub(crate) fn close_to_others(server: &ServerConfig, disk: &dyn Disk) {
+    let has_metadata = |dir: &Path| {
+        inspect_log_dir(disk, dir).is_ok_and(|survey| survey.metadata == MetadataLog::Headwater)
+    };
+    for dir in server.log_dirs.iter().chain([&server.metadata_log_dir]) {
+        if private::is_open(dir)
+            && (dir.join("meta.properties").exists() || has_metadata(dir))
+            && let Err(error) = private::close(dir)
+        {
+            let directory = dir.display();
+            tracing::warn!(%directory, %error, "other users can read the data: run `chmod o= DIRECTORY`, or change the mount's options");
+        }
+    }
 }
 
 /// If `metadata.log.dir` has no metadata log, returns another log directory that has one.

@@ -199,6 +199,7 @@ pub(crate) fn prepare(
         tracing::warn!("{warning}");
     }
     let (log_dirs, cluster_id) = open_log_dirs(&server, &disk)?;
+    log_dir_check::close_to_others(&server, &*disk);
     for log_dir in &log_dirs {
         log_replay(log_dir.storage());
     }

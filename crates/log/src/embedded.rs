@@ -92,6 +92,10 @@ impl EmbeddedLog {
         let mut of_dir = LogDirOptions::new(BrokerId(0), Some(CLUSTER_ID.to_owned()), id);
         of_dir.journal_bytes = JOURNAL_BYTES.min(u64::from(options.segment_bytes).max(64 << 10));
         let dir = LogDir::open_as(disk, &path, of_dir, true).map_err(Convert::convert)?;
+        if options.disk.is_none() {
+            // The log must also open on a file system without modes.
+            let _ = headwater_types::private::close(&path);
+        }
         let topic = String::from("records");
         let identity = LogIdentity { topic, topic_id: Uuid([1; 16]), partition: PartitionIndex(0) };
         let config = Arc::new(options.config(0));

@@ -104,7 +104,7 @@ pub use disk::{
     Completion, CompletionSink, DirEntry, Disk, DiskError, DiskFile, DiskOptions, DiskTask, Entry,
     FailurePlan, Fate, FileSlice, LockError, LockGuard, MemoryDisk, Misdirect, Moment, NO_TOKEN,
     Node, OpenMode, OperationKind, PendingEffect, QueueFull, RealDisk, Space, Trace, TraceStep,
-    create_dir_durably, read_whole, write_whole_durably,
+    create_dir_durably, create_subdir_durably, read_whole, write_whole_durably,
 };
 pub use embedded::{EmbeddedError, EmbeddedLog, EmbeddedOptions, EmbeddedRecord, EmbeddedRecords};
 pub use error::{

@@ -155,6 +155,11 @@ impl Disk for FaultyDisk {
         self.inner.create_folder(dir)
     }
 
+    fn create_private_folder(&self, dir: &Path) -> Result<(), DiskError> {
+        self.faults.allow("create", dir, || self.inner.list(dir).is_err())?;
+        self.inner.create_private_folder(dir)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         self.faults.allow("rename", from, || false)?;
         self.inner.rename(from, to)

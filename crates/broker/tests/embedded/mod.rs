@@ -9,6 +9,7 @@ mod examples;
 mod faults;
 mod full_disks;
 mod latencies;
+mod modes;
 mod replication;
 mod setup;
 mod slow_reader;

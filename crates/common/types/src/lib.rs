@@ -1,6 +1,6 @@
 //! The types that all Headwater crates share: offsets, epochs, ids and Kafka's error codes.
 //!
-//! Nothing here does I/O or depends on another Headwater crate. Inclusive and exclusive positions
+//! Only [`private`] does I/O, and nothing depends on another Headwater crate. Inclusive and exclusive positions
 //! are different types ([`Offset`] and [`EndOffset`]), since mixing them up has cost other systems
 //! their isolation guarantees.
 //!
@@ -20,11 +20,13 @@ pub mod buggify;
 pub mod drill;
 pub mod duration;
 mod error_code;
+pub mod hidden;
 mod ids;
 pub mod java;
 pub mod mirrors;
 mod nearest;
 mod offset;
+pub mod private;
 pub mod properties;
 mod split_mix;
 pub mod text;

@@ -29,6 +29,7 @@ use self::snapshot::SnapshotFile;
 use crate::core::{HardState, Restored, SnapshotMark, Write};
 use headwater_log::{
     AppendError, ChangeError, Disk, DiskError, DiskTask, OpenError, ReadError, create_dir_durably,
+    create_subdir_durably,
 };
 use headwater_metadata::image::Image;
 use std::path::{Path, PathBuf};
@@ -244,7 +245,7 @@ impl Storage {
         // Open the log before creating its directory. A new log then has nothing to recover, and touches no files until
         // its first write.
         let mut log = EntryLog::open(Arc::clone(&disk), &dir, now_ms)?;
-        create_dir_durably(&*disk, &dir)?;
+        create_subdir_durably(&*disk, &dir)?;
         let snapshots = snapshot::list(&*disk, &dir)?;
         let (log_start, log_next) = log.range();
 

@@ -67,6 +67,14 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// The file system call failed.
     fn create_folder(&self, dir: &Path) -> Result<(), DiskError>;
 
+    /// Like [`Self::create_folder`], for the top directory of some data. Only its owner may enter a new one.
+    ///
+    /// # Errors
+    /// The file system call failed.
+    fn create_private_folder(&self, dir: &Path) -> Result<(), DiskError> {
+        self.create_folder(dir)
+    }
+
     /// Renames a file or directory immediately, replacing an existing file. The rename is durable only after the parent
     /// directory is synced.
     ///
@@ -427,7 +435,7 @@ pub fn read_whole(
     Ok(Some(Bytes::from(bytes)))
 }
 
-/// Creates a directory and its missing parents. Syncs their directory entries, and the entries in the directory.
+/// Creates a private directory and its missing parents. Syncs their directory entries, and the entries in the directory.
 ///
 /// It also tries to sync all higher ancestors, because a killed process or an operator may just have created one. For
 /// those, any error but a device failure is ignored, because they may belong to other users or file systems.
@@ -435,10 +443,26 @@ pub fn read_whole(
 /// # Errors
 /// A directory cannot be created or synced.
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    create_durably(disk, path, || disk.create_private_folder(path))
+}
+
+/// Like [`create_dir_durably`], inside a private directory. The mode of that one decides whether the group has access.
+///
+/// # Errors
+/// A directory cannot be created or synced.
+pub fn create_subdir_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    create_durably(disk, path, || disk.create_folder(path))
+}
+
+fn create_durably(
+    disk: &dyn Disk,
+    path: &Path,
+    create: impl FnOnce() -> Result<(), DiskError>,
+) -> Result<(), DiskError> {
     let dirs = path.ancestors().map(|one| if one == Path::new("") { Path::new(".") } else { one });
     let is_missing = |dir: &&Path| disk.list(dir).is_err_and(|error| error.is_not_found());
     let missing = dirs.clone().take_while(is_missing).count();
-    disk.create_folder(path)?;
+    create()?;
     for (height, dir) in dirs.enumerate() {
         let synced = disk.run(&DiskTask::SyncFolder(dir.to_owned()));
         if height <= missing || synced.as_ref().is_err_and(DiskError::is_device_error) {

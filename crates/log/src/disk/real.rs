@@ -13,11 +13,12 @@ use super::{
     LockGuard, OpenMode, QueueFull, Space,
 };
 use file::RealFile;
+use headwater_types::private::Access;
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::ops::Bound;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -230,7 +231,7 @@ fn rename_or_move(from: &Path, to: &Path) -> io::Result<()> {
 
 /// The topic id moves last, so that the next start can tell whose files a crash has left behind.
 fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
+    Access::Group.create_dir(to)?;
     let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
     let mut names = names.collect::<io::Result<Vec<_>>>()?;
     names.sort_by_key(|name| name == "partition.metadata");
@@ -349,8 +350,13 @@ impl Disk for RealDisk {
     }
 
     fn create_folder(&self, dir: &Path) -> Result<(), DiskError> {
-        fs::create_dir_all(self.common.aliases.resolve(dir))
-            .map_err(|error| DiskError::new("create", dir, error))
+        let created = Access::Group.dir().recursive(true).create(self.common.aliases.resolve(dir));
+        created.map_err(|error| DiskError::new("create", dir, error))
+    }
+
+    fn create_private_folder(&self, dir: &Path) -> Result<(), DiskError> {
+        let created = Access::Owner.create_dir(&self.common.aliases.resolve(dir));
+        created.map_err(|error| DiskError::new("create", dir, error))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
@@ -402,7 +408,8 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {
-        let file = OpenOptions::new()
+        let file = Access::Group
+            .file()
             .read(true)
             .write(true)
             .create(true)

@@ -8,6 +8,7 @@ use crate::format::MANIFEST_BYTES_MAX;
 use crate::store::{Parts, Store, StoreSettings, Version, WriteTimes};
 use bytes::Bytes;
 use headwater_protocol::records::crc32c;
+use headwater_types::private::{self, Access};
 use std::fs::{self, File, TryLockError};
 use std::hash::{BuildHasher, DefaultHasher, Hasher, RandomState};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 const TEMPORARY: &str = "~new-";
+const LOCK_DIR: &str = "~locks";
 
 /// A temporary file that has not changed for this long is assumed to be left over from a crash.
 const TEMPORARY_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -193,17 +195,25 @@ impl FileStore {
     }
 
     fn create(&self, path: &Path) -> io::Result<File> {
+        let access = self.access();
+        let create = || access.file().write(true).create_new(true).open(path);
         for _ in 0..CREATE_TRIES_MAX {
-            match File::create_new(path) {
+            match create() {
                 Err(error) if is_missing(&error) => {}
                 created => return created,
             }
-            match self.dirs(path).into_iter().rev().try_for_each(ensure_dir) {
+            match self.dirs(path).into_iter().rev().try_for_each(|dir| ensure_dir(dir, access)) {
                 Err(error) if is_missing(&error) => {}
                 created => created?,
             }
         }
-        File::create_new(path)
+        create()
+    }
+
+    /// A new store is open only to its group. An existing one keeps the mode that its lock directory shows, because other
+    /// users may read it.
+    fn access(&self) -> Access {
+        if private::is_open(&self.root.join(LOCK_DIR)) { Access::All } else { Access::Group }
     }
 
     fn remove(&self, key: &str, path: &Path) -> io::Result<()> {
@@ -227,10 +237,10 @@ impl FileStore {
     /// Takes the key's lock, which is released when the returned file is dropped.
     #[expect(clippy::disallowed_methods, reason = "no call waits for a lock with a deadline")]
     fn lock(&self, key: &str) -> io::Result<File> {
-        let dir = self.root.join("~locks");
-        ensure_dir(&dir)?;
+        let (dir, access) = (self.root.join(LOCK_DIR), self.access());
+        ensure_dir(&dir, access)?;
         let path = dir.join((crc32c(key.as_bytes()) % LOCKS).to_string());
-        let file = File::options().write(true).create(true).truncate(false).open(&path)?;
+        let file = access.file().write(true).create(true).truncate(false).open(&path)?;
         for _ in 0..LOCK_TRIES_MAX {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
@@ -277,8 +287,8 @@ fn read(mut file: File, range: Range<u64>) -> io::Result<Bytes> {
     Ok(Bytes::from(bytes))
 }
 
-fn ensure_dir(dir: &Path) -> io::Result<()> {
-    match fs::create_dir(dir) {
+fn ensure_dir(dir: &Path, access: Access) -> io::Result<()> {
+    match access.dir().create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created.and_then(|()| sync_parent(dir)),
     }
@@ -317,4 +327,28 @@ fn list_names(dir: &Path, count_max: usize, cleans: bool) -> io::Result<Vec<Stri
         }
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn only_a_new_store_is_closed_to_other_users() {
+        let root = tempfile::tempdir().unwrap();
+        let store = FileStore { root: root.path().to_owned(), cleans: true };
+        let is_open = |name: &str| private::is_open(&root.path().join(name));
+        let open = |name: &str| {
+            fs::set_permissions(root.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        };
+        open("");
+        store.put_if("a/b", Bytes::new(), None).unwrap();
+        assert_eq!(["", "a", "a/b", LOCK_DIR].map(is_open), [true, false, false, false]);
+
+        open(LOCK_DIR);
+        store.put_if("c/d", Bytes::new(), None).unwrap();
+        fs::write(root.path().join("usual"), "").unwrap();
+        assert_eq!(["c", "c/d"].map(is_open), [is_open("usual"); 2], "the umask decides");
+    }
 }

@@ -122,12 +122,18 @@ fn lock_around(paths: &[&Path]) -> Result<Vec<Box<dyn LockGuard>>, Error> {
 fn copy_tree(from: &Path, to: &Path, progress: &mut dyn Progress) -> Result<(), Error> {
     let found = fs::metadata(from).map_err(failed("read", from))?;
     if found.is_dir() {
-        DirBuilder::new().mode(found.mode() | 0o700).create(to).map_err(failed("create", to))?;
+        // The source's parent may be all that has kept other users out.
+        DirBuilder::new()
+            .mode(found.mode() & !0o007 | 0o700)
+            .create(to)
+            .map_err(failed("create", to))?;
         for entry in entries(from)? {
             copy_tree(&from.join(&entry), &to.join(&entry), progress)?;
         }
     } else {
         progress.advance(fs::copy(from, to).map_err(failed("copy", from))?);
+        // A file system without modes must still take the copy.
+        let _ = headwater_types::private::close(to);
         // Retention uses the time of a segment without timestamps.
         let kept = found.modified().and_then(|time| File::open(to)?.set_modified(time));
         kept.map_err(failed("write", to))?;

@@ -9,6 +9,8 @@ use clap::{Arg, ArgAction};
 use headwater_client::internal::http::Call;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +39,8 @@ pub(crate) fn folder(parts: &[&str]) -> Result<TempDir, String> {
     if let Some(missing) = NEEDED_PARTS.iter().find(|needed| !parts.contains(needed)) {
         return Err(format!("--demo needs the embedded part {missing}"));
     }
-    let folder = tempfile::Builder::new().prefix("headwater-demo-").tempdir();
+    let private = Permissions::from_mode(0o700);
+    let folder = tempfile::Builder::new().prefix("headwater-demo-").permissions(private).tempdir();
     folder
         .map_err(|error| format!("--demo cannot create a temporary directory; set TMPDIR: {error}"))
 }

@@ -2,9 +2,10 @@
 
 use super::{Device, SharedFileState, platform};
 use crate::disk::{DiskError, DiskFile, OpenMode};
+use headwater_types::private::Access;
 use parking_lot::Mutex;
 use rustix::io::Errno;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
@@ -47,7 +48,7 @@ impl RealFile {
         mode: OpenMode,
         common: &Arc<SharedFileState>,
     ) -> Result<Arc<Self>, DiskError> {
-        let mut options = OpenOptions::new();
+        let mut options = Access::Group.file();
         options.read(true);
         match mode {
             OpenMode::Read => {}

@@ -1,8 +1,7 @@
 //! The file of earlier inputs. Only its owner may read it, and it gets no input that may hold a secret.
 
-use std::fs::OpenOptions;
+use headwater_types::private::Access;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use reedline::{FileBackedHistory, History, HistoryItem, SearchDirection, SearchQuery};
@@ -27,8 +26,8 @@ pub(crate) struct HistoryFile(FileBackedHistory);
 impl HistoryFile {
     /// Opens or creates the file, and copies its inputs to the editor's history.
     pub(crate) fn open(path: &Path, editor: &mut dyn History) -> io::Result<Self> {
-        path.parent().map(std::fs::create_dir_all).transpose()?;
-        OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+        path.parent().map(|dir| Access::Owner.create_dir(dir)).transpose()?;
+        Access::Owner.file().append(true).create(true).open(path)?;
         let file =
             FileBackedHistory::with_file(INPUTS_MAX, path.to_owned()).map_err(io::Error::other)?;
         for item in file

@@ -1,9 +1,9 @@
 //! `SPOOL file` copies the following statements and their results to a file, until `SPOOL OFF`.
 
+use headwater_types::private::Access;
 use std::fmt::Arguments;
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 
 use headwater_sql_syntax::{Piece, SqlError, split};
@@ -53,7 +53,7 @@ impl Spool {
             None => return Err("Expected SPOOL 'file' or SPOOL OFF.".to_owned()),
         };
         // A statement may hold a password.
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        let file = Access::Owner.file().write(true).create(true).truncate(true).open(&path);
         self.0 = Some(Arc::new(file.map_err(|error| format!("{path}: {error}"))?));
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The location of the built-in catalog: a prefix in S3, or a local directory.
 
 use headwater_connector::internal::Folders;
+use headwater_types::private::{self, Access};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
@@ -104,7 +105,13 @@ impl Location {
 
 fn create_id(directory: &Path) -> io::Result<()> {
     let new_count = directory.ancestors().take_while(|it| !it.exists()).count();
-    fs::create_dir_all(directory)?;
+    Access::Group.create_dir(directory)?;
+    // An empty directory is a new warehouse too. One with tables keeps its mode, because other users may read them.
+    if fs::read_dir(directory)?.flatten().all(|entry| entry.file_name() == "lost+found")
+        && let Err(error) = private::close(directory)
+    {
+        tracing::warn!(%error, "other users can read the warehouse");
+    }
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     writeln!(file, "{ID_START}{}", jiff::Timestamp::now())?;
     file.as_file().sync_all()?;
@@ -113,5 +120,27 @@ fn create_id(directory: &Path) -> io::Result<()> {
         _ => {
             directory.ancestors().take(new_count + 1).try_for_each(|it| File::open(it)?.sync_all())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn only_a_new_warehouse_is_closed_to_other_users() {
+        let parent = tempfile::tempdir().unwrap();
+        let [missing, empty, used] = ["missing", "empty", "used"].map(|it| parent.path().join(it));
+        fs::create_dir(&empty).unwrap();
+        fs::create_dir_all(used.join("default")).unwrap();
+        for open in [parent.path(), &empty, &used] {
+            fs::set_permissions(open, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        for directory in [&missing, &empty, &used] {
+            Location::of_directory(directory).unwrap().identify().unwrap();
+        }
+        let are_open = [parent.path(), &missing, &empty, &used].map(private::is_open);
+        assert_eq!(are_open, [true, false, false, true]);
     }
 }

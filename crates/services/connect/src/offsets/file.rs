@@ -2,6 +2,7 @@
 
 use super::{Offsets, Partition, parse_key};
 use headwater_connector::{Error, Json, json};
+use headwater_types::private::Access;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -165,7 +166,7 @@ fn with_ending(path: &Path, ending: &str) -> PathBuf {
 /// After a crash the file has its old or its new content.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let draft = with_ending(path, ".new");
-    let mut file = File::create(&draft)?;
+    let mut file = Access::Owner.file().write(true).create(true).truncate(true).open(&draft)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&draft, path)?;

@@ -3,11 +3,12 @@
 use crate::config::{PREFIX, SqlConfig};
 use crate::limits::DEFAULT_FOLDERS_MAX;
 use headwater_settings::full_name;
+use headwater_types::private;
 use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tokio::sync::watch;
 
@@ -53,6 +54,9 @@ impl Folder {
 
     fn lock(path: PathBuf) -> io::Result<Option<Self>> {
         let lock = create(&path).and_then(|()| File::open(&path))?;
+        if let Err(error) = private::close(&path) {
+            tracing::warn!(%error, "other users can read the state of the queries");
+        }
         match lock.try_lock() {
             Ok(()) => Ok(Some(Self { path, _lock: lock, held: watch::Sender::new(()) })),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -116,5 +120,5 @@ fn is_writable(path: &Path) -> bool {
 }
 
 fn create(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+    private::Access::Owner.dir().recursive(true).create(path)
 }

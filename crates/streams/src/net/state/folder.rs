@@ -2,11 +2,12 @@
 
 use crate::net::StreamsError;
 use headwater_client::{Uuid, environment};
+use headwater_types::private::{self, Access};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -68,6 +69,9 @@ impl Folder {
             Err(TryLockError::Error(cause)) => return Err(failed(cause)),
         }
         let process_id = process_id(&path).map_err(failed)?.to_string();
+        if let Err(error) = private::close(&path) {
+            tracing::warn!(%error, "other users can read the state directory");
+        }
         Ok(Self { locked: Some((path, lock)), process_id, claimed: Mutex::default() })
     }
 
@@ -129,7 +133,7 @@ impl Drop for Claim {
 }
 
 fn create(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+    Access::Owner.dir().recursive(true).create(path)
 }
 
 /// A copy of a folder gets a new id, because two processes with one id would fence each other.

@@ -11,9 +11,8 @@ use headwater_client::{AdminClient, Connection, Security};
 use headwater_security::issue::Authority;
 use headwater_security::jaas::quote;
 use headwater_security::sasl::SCRAM_ITERATIONS;
-use std::fs::DirBuilder;
+use headwater_types::private::Access;
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tempfile::NamedTempFile;
@@ -53,11 +52,8 @@ impl Secure {
     pub fn for_user(user: &'static str, cluster: &Path, bootstrap: &str) -> Result<Self, Failure> {
         let secrets = std::path::absolute(Self::folder_in(cluster))
             .map_err(|error| unusable(cluster, error))?;
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&secrets)
-            .map_err(|error| unusable(&secrets, error))?;
+        let created = Access::Owner.dir().recursive(true).create(&secrets);
+        created.map_err(|error| unusable(&secrets, error))?;
         let [authority, keys] = ["ca.pem", "broker.pem"].map(|name| secrets.join(name));
         if !authority.exists() || !keys.exists() {
             issue(&authority, &keys)?;

@@ -3,9 +3,9 @@
 use crate::exit::Failure;
 use headwater_offline::drill::overlaps;
 use headwater_types::drill::is_drill;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use headwater_types::private::{self, Access};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// This file marks the directory as a drill's, and is locked while the drill runs.
@@ -40,12 +40,16 @@ impl Folder {
             ));
         }
         // The copies are as confidential as the backup.
-        let mut private = DirBuilder::new();
-        private.recursive(true).mode(0o700).create(path).map_err(unusable)?;
+        Access::Owner.create_dir(path).map_err(unusable)?;
         let real = path.canonicalize().map_err(unusable)?;
         let names = names_in(&real).map_err(unusable)?;
         if !names.iter().any(|name| name == LOCK) && names.iter().any(|name| name != "lost+found") {
             return Err(refuse("is not empty, and holds no drill".to_owned()));
+        }
+        if let Err(error) = private::close(&real) {
+            crate::outages::tell(&format!(
+                "warning: other users can read the drill's data: {error}"
+            ));
         }
         let lock = File::create(real.join(LOCK)).map_err(unusable)?;
         lock.try_lock().map_err(|error| match error {
@@ -61,7 +65,7 @@ impl Folder {
                 if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
             removed.map_err(unusable)?;
         }
-        private.create(real.join(SCRATCH)).map_err(unusable)?;
+        Access::Owner.create_dir(&real.join(SCRATCH)).map_err(unusable)?;
         Ok(Self { path: real, _lock: lock })
     }
 

@@ -157,7 +157,7 @@ impl Profiles {
         let text = toml::to_string(self).map_err(|error| wrong(path, error))?;
         let folder = path.parent().unwrap_or(Path::new("."));
         let written = || {
-            std::fs::create_dir_all(folder)?;
+            headwater_types::private::Access::Owner.create_dir(folder)?;
             let mut file = NamedTempFile::new_in(folder)?;
             file.write_all(text.as_bytes())?;
             file.persist(path).map_err(|error| error.error)
