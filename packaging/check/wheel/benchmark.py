@@ -46,7 +46,7 @@ def test_a_command(reached, run):
     reached("a command that does nothing, start to exit", 50)
 
 
-@pytest.mark.parametrize("topic", ["created", "automatic"])
+@pytest.mark.parametrize("topic", ["created", pytest.param("automatic", marks=pytest.mark.kafka(auto_topics="instant"))])
 def test_confluent_kafka(reached, kafka, run, topic):
     if topic == "created":
         kafka.create_topic(TOPIC)

@@ -137,7 +137,7 @@ def metadata_error(cluster: Cluster) -> int:
 
 
 @pytest.mark.parametrize(("options", "is_known"), [
-    ({}, True), ({"auto_topics": "kafka"}, False), ({"faults": 7}, False), ({"faults": 7, "auto_topics": "instant"}, True),
+    ({}, False), ({"auto_topics": "instant"}, True), ({"faults": 7}, False), ({"faults": 7, "auto_topics": "instant"}, True),
 ])
 def test_the_first_metadata_response_lacks_a_new_topic_as_in_kafka(options: dict[str, object], is_known: bool) -> None:
     with Cluster(**options) as cluster:

@@ -43,7 +43,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "port": {**number(1, PORT_MAX), "help": "the first broker's port (default: a free one)"},
     "first_broker_id": {**number(0, ID_MAX), "help": "the first broker's id (default: 1)"},
     "set": {"metavar": "KEY=VALUE", "type": parse_setting, "action": "append", "default": [], "help": "a broker setting (repeatable)"},
-    "auto_topics": {"choices": ["kafka", "instant"], "help": "when an automatic topic appears (default: kafka with faults, otherwise instant)"},
+    "auto_topics": {"choices": ["kafka", "instant"], "help": "when an automatic topic appears (default: kafka)"},
     "faults": {**number(0, SEED_MAX), "metavar": "SEED", "help": "inject faults that a correct application survives"},
     "fault_kinds": {"metavar": "LIST", "help": "the kinds of seeded faults, such as all,-restart"},
 }

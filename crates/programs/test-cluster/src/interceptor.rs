@@ -94,8 +94,6 @@ impl Faults {
         if seed.is_none() && chosen.is_some() {
             return Err("--fault-kinds needs --faults".into());
         }
-        let is_plain = seed.is_none() && options.command.is_empty();
-        let auto_topics = options.fault_options.auto_topics;
         let state = State {
             chosen,
             kinds: Kinds::all(),
@@ -108,7 +106,7 @@ impl Faults {
             seed,
             brokers: options.brokers,
             has_command: !options.command.is_empty(),
-            has_instant_topics: auto_topics.map_or(is_plain, |it| it == AutoTopics::Instant),
+            has_instant_topics: options.fault_options.auto_topics == AutoTopics::Instant,
             has_clients: AtomicBool::new(false),
             has_reported_no_leader: AtomicBool::new(false),
             state: Mutex::new(state),

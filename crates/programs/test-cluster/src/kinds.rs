@@ -10,9 +10,9 @@ pub(crate) struct FaultOptions {
     /// The kinds of seeded faults, such as `refuse,move_leader` or `all,-restart,-lose_response:OffsetCommit`
     #[arg(long, value_name = "LIST", value_parser = Kinds::parse, allow_hyphen_values = true)]
     pub fault_kinds: Option<Kinds>,
-    /// When an automatically created topic appears [default: kafka with faults or a command, otherwise instant]
-    #[arg(long, value_name = "WHEN")]
-    pub auto_topics: Option<AutoTopics>,
+    /// When an automatically created topic appears
+    #[arg(long, value_name = "WHEN", default_value = "kafka")]
+    pub auto_topics: AutoTopics,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
