@@ -4,8 +4,10 @@
 #   kubectl apply -f packaging/kubernetes.yaml
 #   kubectl exec headwater-0 -- /headwater cluster health --wait
 #
-# Clients connect to headwater.NAMESPACE.svc:9092. The ports are unauthenticated, so add a NetworkPolicy or secure the cluster.
-# Each pod is a voter. Put further brokers in a second StatefulSet with other ids.
+# Clients connect to headwater.NAMESPACE.svc:9092. The ports are unauthenticated, so the NetworkPolicy admits only this
+# namespace's pods with the label headwater/client=true, or headwater/metrics=true for port 9404. It needs a network
+# plug-in that enforces policies.
+# Each pod is a voter. Put further brokers in a second StatefulSet with other ids, and label them headwater/node=true.
 # Check `cluster health` before each change, because a rollout ignores pods that are down.
 # Your own Services for the Kafka port need publishNotReadyAddresses, because with slow disks all nodes can be unready while
 # they still serve.
@@ -22,6 +24,27 @@ spec:
     - {name: clients, port: 9092}
     - {name: controller, port: 9093}
     - {name: metrics, port: 9404}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: headwater
+spec:
+  podSelector:
+    matchLabels: {app: headwater}
+  policyTypes: [Ingress]
+  # To admit another namespace, add a peer such as
+  #   - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}
+  ingress:
+    - from:
+        - podSelector: {matchLabels: {app: headwater}}
+        - podSelector: {matchLabels: {headwater/node: "true"}}
+    - from:
+        - podSelector: {matchLabels: {headwater/client: "true"}}
+      ports: [{port: 9092}]
+    - from:
+        - podSelector: {matchLabels: {headwater/metrics: "true"}}
+      ports: [{port: 9404}]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

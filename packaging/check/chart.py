@@ -136,8 +136,12 @@ def check_templates() -> None:
 
 
 def rendered(values: Values, kind: str) -> list[Any]:
+    return specs(helm("template", values), kind)
+
+
+def specs(manifest: str, kind: str) -> list[Any]:
     """The `spec` of each object of that kind."""
-    stream = run("kubectl", "apply", "--dry-run=client", "-o", "json", "-f", "-", stdin=helm("template", values))
+    stream = run("kubectl", "apply", "--dry-run=client", "-o", "json", "-f", "-", stdin=manifest)
     return [one["spec"] for one in json.loads(stream)["items"] if one["kind"] == kind]
 
 
@@ -166,9 +170,19 @@ def check_extras() -> None:
             assert selector["matchLabels"].items() <= labels.items() and labels[names["key"]] in names["values"], labels
     admitted = [(rule["from"], {one["port"] for one in rule["ports"]}) for rule in rules]
     assert admitted == [(SHOP, {9092, 9096, 9021, *SERVICES}), (PROMETHEUS, {9404, 9021, *SERVICES})], admitted
-    (policy,) = rendered({"networkPolicy": {"enabled": True}, "without": ["rest"], "external": NODE_PORTS["external"]}, "NetworkPolicy")
+    (policy,) = rendered({"without": ["rest"], "external": NODE_PORTS["external"]}, "NetworkPolicy")
     public = {one["port"] for rule in policy["ingress"] if "from" not in rule for one in rule["ports"]}
     assert public == {9092, 9095, 8081, 8083, 8088, 9021}, public
+    assert all("ports" in rule for rule in policy["ingress"] if "from" not in rule), policy
+    assert rendered({"networkPolicy": None}, "NetworkPolicy") == rendered({}, "NetworkPolicy") != []
+    assert not rendered({"networkPolicy": {"enabled": False}}, "NetworkPolicy")
+
+    manifest = (PACKAGING / "kubernetes.yaml").read_text()
+    (policy,), (nodes,) = specs(manifest, "NetworkPolicy"), specs(manifest, "StatefulSet")
+    own, *rules = policy["ingress"]
+    assert policy["podSelector"] == own["from"][0]["podSelector"] == nodes["selector"] and "ports" not in own, policy
+    assert all(rule["from"] for rule in rules), policy
+    assert [rule["ports"] for rule in rules] == [[{"port": 9092}], [{"port": 9404}]], policy
 
 
 def check_releases() -> tuple[Release, Release, Release]:

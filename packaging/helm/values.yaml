@@ -125,12 +125,13 @@ external:
 # Restricts connections to the pods. Only the release's pods then reach the controllers' and the brokers' internal ports.
 # The lists have the form of a NetworkPolicy's `from`. The port of `external` stays open to all.
 networkPolicy:
-  enabled: false
-  # The peers that may connect to Kafka and the services. Empty admits all.
+  enabled: true
+  # The peers that may connect to Kafka and the services, which demand a login. Empty admits all.
   clients: []
   # The peers that may connect to port 9404 and the services, such as Prometheus. Empty admits none.
   metrics: []
 
+# Prometheus must be among networkPolicy.metrics.
 metrics:
   # Adds the prometheus.io annotations for the brokers' metrics to the pods.
   annotations: true

@@ -1,4 +1,6 @@
-{{- if (.Values.networkPolicy).enabled -}}
+{{- /* With --reuse-values, a release from an earlier chart lacks these values. */ -}}
+{{- $policy := .Values.networkPolicy | default dict -}}
+{{- if dig "enabled" true $policy -}}
 {{- $name := include "headwater.name" . -}}
 {{- $services := include "headwater.servicePorts" . | fromJson -}}
 apiVersion: networking.k8s.io/v1
@@ -29,7 +31,7 @@ spec:
         {{- range $services }}
         - port: {{ . }}
         {{- end }}
-      {{- with .Values.networkPolicy.clients }}
+      {{- with $policy.clients }}
       from: {{ toJson . }}
       {{- end }}
     {{- if .Values.external.type }}
@@ -37,7 +39,7 @@ spec:
     - ports:
         - port: 9095
     {{- end }}
-    {{- with .Values.networkPolicy.metrics }}
+    {{- with $policy.metrics }}
     - from: {{ toJson . }}
       ports:
         - port: 9404

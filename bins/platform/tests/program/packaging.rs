@@ -171,3 +171,25 @@ fn the_unit_needs_a_formatted_log_directory_and_writes_where_it_may() {
     let (_, said) = finish(&mut command);
     assert_eq!(said.matches("listeners http://127.0.0.2:").count(), 5, "{said}");
 }
+
+#[test]
+fn the_deployment_files_expose_nothing_unasked() {
+    for name in ["Containerfile", "compose.yaml", "compose-platform.yaml", "compose-secure.yaml"] {
+        let file = packaged(name);
+        let is_port = |word: &&str| {
+            word.contains(':')
+                && word.starts_with(|it: char| it.is_ascii_digit())
+                && word.chars().all(|it| it.is_ascii_digit() || ".:-".contains(it))
+        };
+        let lines = file.lines().map(str::trim);
+        let lines = lines.filter(|it| it.contains(" -p ") || it.starts_with(['-', 'p']));
+        let ports: Vec<_> = lines.flat_map(|it| it.split([' ', '"'])).filter(is_port).collect();
+        assert!(!ports.is_empty(), "{name}");
+        assert!(ports.iter().all(|it| it.starts_with("127.0.0.1:")), "{name}: {ports:?}");
+    }
+    assert!(packaged("kubernetes.yaml").contains("\nkind: NetworkPolicy\n"));
+    assert!(packaged("helm/values.yaml").contains("\nnetworkPolicy:\n  enabled: true\n"));
+    for unit in ["headwater-broker.service", "headwater-platform.service"] {
+        assert!(packaged(unit).contains("\nStateDirectoryMode=0750\n"), "{unit}");
+    }
+}
