@@ -67,7 +67,7 @@ fn lists_mark_the_services_on_a_terminal() {
 fn a_terminal_is_asked_before_a_topic_of_a_service_is_deleted() {
     let broker = TestBroker::start();
     let desk = Desk::at(broker.bootstrap());
-    desk.ok("topic create orders plain _schemas connect-configs connect-offsets", "");
+    desk.ok("topic create orders plain _schemas connect-configs connect-offsets -c deletion.protection=false", "");
     let id = desk.json("topic list")["topics"][0]["id"].as_str().unwrap().to_owned();
     for (line, keys) in [
         ("headwater topic delete orders _schemas", "\n"),
@@ -138,6 +138,9 @@ async fn a_script_needs_force_only_while_the_service_runs() {
         desk.says(&format!("topic delete {topic}"), "", 1, "--force");
         assert!(desk.has_topic("", topic), "{topic}");
         desk.says(&format!("topic alter {topic} --partitions 99"), "", 1, "nothing was changed");
+        let lift = format!("config alter --topic {topic} --set deletion.protection=false");
+        desk.says(&format!("topic delete {topic} --force"), "", 1, &format!("`headwater {lift}`"));
+        desk.ok(&lift, "");
     }
     let groups = services(&desk.json("group list")["groups"], "group");
     assert_eq!(groups, ["schema-registry registry", "shop connect"]);

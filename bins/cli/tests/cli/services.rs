@@ -221,6 +221,7 @@ async fn one_profile_operates_and_judges_all_services() {
     desk.await_health("", 1, &["connector_retrying [in (task 0)]", stopped]).await;
     desk.ok("connector delete in", "");
 
+    desk.ok("config alter --topic _schemas --set deletion.protection=false", "");
     desk.ok("topic delete _schemas --force", "");
     desk.await_health("", 1, &["registry_refuses_changes [127.0.0.1:", stopped]).await;
 

@@ -75,7 +75,7 @@ pub(crate) fn described_topic(
     replicas: usize,
 ) -> Vec<DescribedConfig> {
     let mut described = describe_topic(layers, configs);
-    if rules.protecting(name).is_some()
+    if rules.is_protected(name, configs)
         && let Some(config) = described.iter_mut().find(|one| one.name == DELETION_PROTECTION)
     {
         config.value = Some(true.to_string());

@@ -21,7 +21,7 @@ pub use super::leaders::move_leader;
 pub use super::members::{GroupView, MemberView, describe_group, expel_member};
 pub use super::port::Port;
 pub use super::refusal::{TOPIC_APIS, api_of};
-pub use super::setup::{create_topic, set_group_config};
+pub use super::setup::{create_topic, lift_protection, set_group_config};
 pub use super::wait::poll_until;
 
 /// The error is a text for the test's author.

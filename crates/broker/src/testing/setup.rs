@@ -10,6 +10,7 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_types::ErrorCode;
+use headwater_types::topics::DELETION_PROTECTION;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -96,6 +97,20 @@ pub fn set_group_config(
     value: &str,
 ) -> TestResult<()> {
     let resource = ConfigResource { kind: ConfigResourceKind::Group, name: group.into() };
+    set_config(broker, resource, name, value)
+}
+
+/// Lifts a topic's own protection from deletion.
+pub fn lift_protection(broker: &TestBroker, topic: &str) -> TestResult<()> {
+    set_config(broker, ConfigResource::topic(topic), DELETION_PROTECTION, "false")
+}
+
+fn set_config(
+    broker: &TestBroker,
+    resource: ConfigResource,
+    name: &str,
+    value: &str,
+) -> TestResult<()> {
     let change =
         ConfigChange { name: name.to_owned(), op: ConfigOp::Set, value: Some(value.to_owned()) };
     let resources = vec![ResourceChanges { resource, changes: vec![change] }];

@@ -47,7 +47,7 @@ async fn read_past_the_abort(pair: &Pair) {
 async fn mirror_with_conflict(pair: &Pair) {
     pair.source.create_topic("_schemas", 1, &[]).await;
     pair.source.write("_schemas", 0..2).await;
-    pair.target.create_topic("_schemas", 1, &[]).await;
+    pair.target.create_topic("_schemas", 1, &[("deletion.protection", "false")]).await;
     pair.source.create_topic("orders", 1, &[]).await;
     // Use short timeouts, because if the source dies while the mirror syncs its metadata, each remaining request waits
     // for the full timeout.

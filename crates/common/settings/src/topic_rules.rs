@@ -5,7 +5,7 @@
 //! [`TopicRules::violations`].
 
 use crate::config::{ConfigType, TOPIC_CONFIGS, Value};
-use headwater_types::topics::{DELETION_PROTECTION, INTERNAL_TOPICS, check_name};
+use headwater_types::topics::{DELETION_PROTECTION, INTERNAL_TOPICS, check_name, is_service_state};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -115,11 +115,17 @@ impl TopicRules {
         self.of_topic(topic).remove(DELETION_PROTECTION).filter(|rule| !rule.allows("false"))
     }
 
-    /// Whether a rule or its own config protects a topic from deletion.
+    /// Whether a rule or its own config protects a topic from deletion. A service's state is protected unless one of them
+    /// says `false`.
     pub fn is_protected(&self, topic: &str, configs: &BTreeMap<Arc<str>, Arc<str>>) -> bool {
-        let own = configs.get(DELETION_PROTECTION);
-        own.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
-            || self.protecting(topic).is_some()
+        let rule = self.of_topic(topic).remove(DELETION_PROTECTION);
+        if rule.is_some_and(|rule| !rule.allows("false")) {
+            return true;
+        }
+        match configs.get(DELETION_PROTECTION) {
+            Some(own) => own.trim().eq_ignore_ascii_case("true"),
+            None => is_service_state(topic) && rule.is_none_or(|rule| rule.allows("true")),
+        }
     }
 }
 

@@ -15,6 +15,9 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic config that protects a topic from DeleteTopics and DeleteRecords.
 pub const DELETION_PROTECTION: &str = "deletion.protection";
 
+/// The level of `headwater.version` whose nodes enforce [`DELETION_PROTECTION`].
+pub const PROTECTION_LEVEL: i16 = 7;
+
 /// The topic config that makes the topic's own `retention.ms` count from the records' arrival too.
 pub const RETENTION_FROM_ARRIVAL: &str = "headwater.retention.from.arrival";
 
@@ -30,6 +33,16 @@ pub const NAME_CHARS_MAX: usize = 249;
 
 /// An error quotes at most this much of a name.
 const QUOTED_CHARS_MAX: usize = 300;
+
+/// Whether this is the usual name of a topic with a service's only copy of its state. Such a topic is protected from
+/// deletion by default.
+pub fn is_service_state(name: &str) -> bool {
+    // Confluent's examples put these in front of Connect's names.
+    let bare = name.strip_prefix('_').or_else(|| name.strip_prefix("docker-")).unwrap_or(name);
+    matches!(name, "_schemas" | "_schema_encoders")
+        || matches!(bare, "connect-configs" | "connect-offsets" | "connect-status")
+        || (name.starts_with("_headwater-sql-") && name.ends_with("_catalog"))
+}
 
 /// Checks a topic name by Kafka's rule.
 ///

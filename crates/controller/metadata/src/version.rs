@@ -45,7 +45,7 @@ pub const PLACEMENTS: i16 = 7;
 
 /// The feature level whose nodes enforce `topic.rules` and `deletion.protection`. The cluster upgrades to it when one of
 /// them is first stored.
-pub(crate) const RULES: i16 = 7;
+pub(crate) const RULES: i16 = headwater_types::topics::PROTECTION_LEVEL;
 
 /// The level from which a record says whether the balancer has been on. Release 0.1.4 concludes that from any level
 /// from [`BALANCER`] on, so a cluster must not stop at those levels without need.

@@ -4,11 +4,12 @@ use crate::cluster::{Cluster, WAIT_MAX};
 use crate::groups;
 use crate::protocol::Disk;
 use headwater_broker::internal::testing::{
-    TestResult, call, expel_member, healthy_broker, healthy_ids, wait_for_metadata,
+    TestResult, call, expel_member, healthy_broker, healthy_ids, lift_protection, wait_for_metadata,
 };
 use headwater_broker::testing::TestCluster;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use headwater_types::topics::{DELETION_PROTECTION, is_service_state};
 use headwater_types::{BrokerId, ErrorCode};
 use std::time::Duration;
 
@@ -39,6 +40,12 @@ fn delete_topics(cluster: &TestCluster) -> TestResult<()> {
     let Some(&to) = healthy_ids(cluster).first().filter(|_| !doomed.is_empty()) else {
         return Ok(());
     };
+    for topic in &doomed {
+        if is_service_state(&topic.name) || topic.configs.contains_key(DELETION_PROTECTION) {
+            // If a rule forbids this, the deletion fails.
+            let _ = lift_protection(broker, &topic.name);
+        }
+    }
     let topics = doomed.iter().map(|it| DeleteTopicState { topic_id: it.id, ..Default::default() });
     let timeout_ms = WAIT_MAX.as_millis().try_into()?;
     let request =

@@ -1,9 +1,10 @@
 //! The requests about the topic itself: create it, check it, and ask where its partitions begin and end.
 
 use crate::limits::BACKOFF;
-use crate::{Error, TopicSpec};
+use crate::{Error, TopicSpec, protection};
 use headwater_client::admin::{
-    ConfigResource, CreateTopics, DescribeConfigs, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
+    ConfigEntry, ConfigResource, CreateTopics, DescribeConfigs, ListOffsets, NewTopic, OffsetSpec,
+    PartitionKey,
 };
 use headwater_client::internal::calls::Brokers;
 use headwater_client::internal::core::Backoff;
@@ -11,6 +12,7 @@ use headwater_client::{
     AdminClient, AdminError, ApiKey, Client, Disposition, ErrorCode, MetadataRequestFor, Refusal,
     Subject, Topic,
 };
+use headwater_types::topics::DELETION_PROTECTION;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -94,12 +96,26 @@ impl Admin {
             configs: self.spec.configs.clone(),
             ..Default::default()
         };
+        if protection::applies(self).await {
+            let mut protected = new.clone();
+            protected.configs.insert(DELETION_PROTECTION.to_owned(), true.to_string());
+            match self.create_as(protected).await {
+                // A rule may forbid the protection.
+                Err(cause) if cause.error_code() == Some(ErrorCode::PolicyViolation) => {}
+                outcome => return outcome.map_err(|cause| self.failed("create", cause)),
+            }
+        }
+        self.create_as(new).await.map_err(|cause| self.failed("create", cause))
+    }
+
+    async fn create_as(&self, new: NewTopic) -> Result<(), AdminError> {
+        let topic = self.name();
         let call = CreateTopics { topics: [(topic.to_owned(), new)].into(), ..Default::default() };
         for outcome in self.admin().create_topics(call).await.into_values() {
             match outcome {
                 Ok(_) => tracing::info!(topic, "created the topic"),
                 Err(cause) if cause.error_code() == Some(ErrorCode::TopicAlreadyExists) => {}
-                Err(cause) => return Err(self.failed("create", cause)),
+                Err(cause) => return Err(cause),
             }
         }
         Ok(())
@@ -123,11 +139,16 @@ impl Admin {
     }
 
     pub async fn config(&self, name: &str) -> Result<Option<String>, Error> {
+        let entry = self.config_entry(name).await;
+        let entry = entry.map_err(|cause| self.failed("read the configs of", cause))?;
+        Ok(entry.and_then(|it| it.value))
+    }
+
+    pub async fn config_entry(&self, name: &str) -> Result<Option<ConfigEntry>, AdminError> {
         let resources = [(ConfigResource::topic(self.name()), Some(vec![name.to_owned()]))].into();
         let call = DescribeConfigs { resources, ..Default::default() };
         let entries = self.admin().describe_configs(call).await.into_values().next().transpose();
-        let entries = entries.map_err(|cause| self.failed("read the configs of", cause))?;
-        Ok(entries.into_iter().flatten().find(|it| it.name == name).and_then(|it| it.value))
+        Ok(entries?.into_iter().flatten().find(|it| it.name == name))
     }
 
     /// The offsets by partition. A new leader refuses to answer until its high watermark is current (KIP-207), and the client
@@ -169,7 +190,7 @@ impl Admin {
         Error::Deleted { topic: self.name().to_owned() }
     }
 
-    fn admin(&self) -> AdminClient {
+    pub fn admin(&self) -> AdminClient {
         AdminClient::on(self.client.clone())
     }
 }

@@ -44,11 +44,13 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
+    /// The task also runs `protecting`, which thus never outlives the topic.
     pub fn start(
         admin: Admin,
         id: TopicId,
         starts: &[i64],
         state: Arc<RwLock<impl State>>,
+        protecting: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
         let settings = Settings {
             offset_reset: OffsetReset::None,
@@ -67,9 +69,14 @@ impl Follower {
         let (sender, progress) = watch::channel(Progress { places, failure: None });
         let task = Task { admin: admin.clone(), id, progress: sender };
         let task = tokio::spawn(async move {
+            let protecting = async {
+                protecting.await;
+                std::future::pending().await
+            };
             let Err(error) = tokio::select! {
                 outcome = task.follow(consumer, &state) => outcome,
                 outcome = task.watch_topic() => outcome,
+                outcome = protecting => outcome,
             };
             task.progress.send_modify(|progress| progress.failure = Some(error));
         });

@@ -44,6 +44,7 @@ mod fencing;
 mod follower;
 mod limits;
 mod mirror;
+mod protection;
 mod rules;
 mod spec;
 mod topic;

@@ -42,3 +42,6 @@ pub const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// A service asks so often whether a mirror keeps its topic read-only.
 pub const MIRROR_LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// A service tries so often to protect its topic, while the cluster cannot store the config.
+pub const PROTECT_EVERY: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 use crate::admin::{Admin, Edge};
 use crate::follower::Follower;
 use crate::limits::REPORT_EVERY;
-use crate::{Connect, Error, Fencing, TopicSpec, Writer};
+use crate::{Connect, Error, Fencing, TopicSpec, Writer, protection};
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,7 +48,8 @@ pub struct StateTopic<S> {
 }
 
 impl<S: State> StateTopic<S> {
-    /// Creates and checks the topic as the spec says, and loads it into `state`. A task then follows the topic.
+    /// Creates and checks the topic as the spec says, and loads it into `state`. A task then follows the topic, and protects it
+    /// from deletion.
     ///
     /// The load stops in front of an open transaction, because only a new writer may be able to end it. [`Self::catch_up`] and
     /// [`Self::writer`] read beyond it.
@@ -64,7 +65,9 @@ impl<S: State> StateTopic<S> {
             admin.offsets(Edge::LastStable, found.partitions.len()),
         )?;
         let state = Arc::new(RwLock::new(state));
-        let follower = Arc::new(Follower::start(admin, found.id, &starts, Arc::clone(&state)));
+        let protecting = protection::protect(connection, Arc::clone(&admin.spec));
+        let follower = Follower::start(admin, found.id, &starts, Arc::clone(&state), protecting);
+        let follower = Arc::new(follower);
         load(&follower, &ends).await?;
         Ok(Self { state, follower, lost_records: Arc::new(sum(starts).into()) })
     }

@@ -301,12 +301,10 @@ fn check_totals(site: &Site, orders: &Orders) {
 }
 
 fn check_protection(site: &Site) {
-    let rules = parse(&site.run("headwater rule list -o json"));
-    assert_eq!(rules["rules"].as_array().unwrap().len(), 5);
-    for rule in rules["rules"].as_array().unwrap() {
-        let topic = rule["topics"].as_str().unwrap();
+    let catalog = "_headwater-sql-default__catalog";
+    for topic in ["_schemas", "connect-configs", "connect-offsets", "connect-status", catalog] {
         let said = site.run(&format!("! headwater topic delete {topic} --force 2>&1"));
-        assert!(said.contains("protects topic"), "{said}");
+        assert!(said.contains("is protected from deletion"), "{said}");
     }
 }
 

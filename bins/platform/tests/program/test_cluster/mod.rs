@@ -7,8 +7,9 @@ mod options;
 mod seeded;
 
 use crate::support::{PATIENCE, ask, finish, program};
-use headwater_client::AdminClient;
 use headwater_client::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
+use headwater_client::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use headwater_client::{AdminClient, Destination};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, StartAt};
 use headwater_harness::child::{Process, RUN_TIME_MAX, TimeLimited};
 use headwater_producer::{Producer, ProducerConfig, Record};
@@ -251,4 +252,33 @@ fn waiting_for_replicas_names_the_partitions_without_a_leader() {
     assert_eq!(response["error"], "these partitions have no leader: t-0");
     cluster.run("start", json!({}));
     cluster.run("wait_until_in_sync", json!({}));
+}
+
+#[tokio::test]
+async fn an_automatic_topic_is_missing_from_the_first_response_unless_it_is_instant() {
+    for (options, is_known) in [("", false), ("--auto-topics instant", true)] {
+        let temporary = TempDir::new().unwrap();
+        let cluster = Cluster::start(&temporary, options);
+        let client = cluster.producer().client().clone();
+        let topics = vec![MetadataRequestTopic { name: Some("new".into()), ..Default::default() }];
+        let request = MetadataRequest {
+            topics: Some(topics),
+            allow_auto_topic_creation: true,
+            ..Default::default()
+        };
+        let response = client.call(&Destination::AnyBroker, &request).await.unwrap();
+        assert_eq!(response.topics[0].error_code == 0, is_known, "{options}: {response:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_reset_deletes_protected_topics_too() {
+    let temporary = TempDir::new().unwrap();
+    let mut cluster = Cluster::start(&temporary, "");
+    cluster.run("create_topic", json!({ "topic": "connect-configs" }));
+    let configs = json!({ "deletion.protection": "true" });
+    cluster.run("create_topic", json!({ "topic": "orders", "configs": configs }));
+    cluster.run("reset", json!({}));
+    let topics = AdminClient::on(cluster.producer().client().clone()).list_topics().await.unwrap();
+    assert!(topics.iter().all(|topic| topic.name.starts_with('_')), "{topics:?}");
 }

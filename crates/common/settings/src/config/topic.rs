@@ -42,7 +42,7 @@ configs! {
         "How long a delete marker stays readable in a compacted topic.";
     Boolean "deletion.protection" = "false", Any, Medium, ClusterWide, Works, own:
         "Reject requests that delete the topic or its records. Retention and compaction go on. A rule \
-         in `topic.rules` can protect the topic too.";
+         in `topic.rules` can protect the topic too. The services' own topics are protected by default.";
     String "durability" = "fsync", OneOf(&["fsync", "replicated"]), High, ClusterWide, Works, own:
         "When acks=all counts as done: `fsync` once every in-sync replica has the records on \
          stable storage, `replicated` once every in-sync replica has them in memory, as in Kafka.";

@@ -125,9 +125,13 @@ impl Admission {
     pub(super) fn check_deletion(&self, topic: &TopicImage) -> ItemResult<()> {
         let name = &topic.name;
         let text = match self.rules.protecting(name) {
-            Some(rule) => format!("The rule '{rule}' protects topic '{name}' from deletion."),
+            Some(rule) => format!(
+                "The rule '{rule}' protects topic '{name}' from deletion. Make an exception first: \
+                 `headwater rule set {name} '{DELETION_PROTECTION}=*'`"
+            ),
             None if self.rules.is_protected(name, &topic.configs) => format!(
-                "Topic '{name}' is protected from deletion. Set its config {DELETION_PROTECTION}=false first."
+                "Topic '{name}' is protected from deletion. Set its config {DELETION_PROTECTION}=false first: \
+                 `headwater config alter --topic {name} --set {DELETION_PROTECTION}=false`"
             ),
             None => return Ok(()),
         };

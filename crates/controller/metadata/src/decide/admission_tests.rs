@@ -278,6 +278,29 @@ fn only_the_operator_lifts_the_protection_of_a_rule() {
 }
 
 #[test]
+fn a_services_state_is_protected_until_its_config_or_a_rule_lifts_that() {
+    let mut cluster = Cluster::start(&[]);
+    let catalog = "_headwater-sql-default__catalog";
+    for name in ["_schemas", "connect-configs", "_connect-offsets", "connect-status", catalog] {
+        cluster.create(topic(name, 1, &[])).unwrap();
+        let command =
+            format!("`headwater config alter --topic {name} --set deletion.protection=false`");
+        assert_refused(cluster.delete(name), &command);
+        cluster.set(name, "deletion.protection", "false").unwrap();
+        cluster.delete(name).unwrap();
+    }
+    for name in ["schemas", "vpn-connect-status", "_headwater-sql-default_query_A_1-x-changelog"] {
+        cluster.create(topic(name, 1, &[])).unwrap();
+        cluster.delete(name).unwrap();
+    }
+    cluster.create(topic("_schemas", 1, &[])).unwrap();
+    cluster.rules(ConfigOp::Set, "*:deletion.protection=*").unwrap();
+    assert_refused(cluster.delete("_schemas"), "is protected from deletion");
+    cluster.rules(ConfigOp::Set, "*:deletion.protection=false").unwrap();
+    cluster.delete("_schemas").unwrap();
+}
+
+#[test]
 fn rules_are_validated_and_replaced_one_by_one() {
     let mut cluster = Cluster::with_rules("a:replicas=1,b:replicas=1,c:replicas=1");
     cluster.rules(ConfigOp::Append, "a:replicas=2,a:partitions=3").unwrap();

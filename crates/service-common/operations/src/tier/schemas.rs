@@ -133,7 +133,8 @@ impl SchemaLog {
                 let subject = json(key).get("subject").cloned().unwrap_or_default();
                 return Err(format!(
                     "the registry has registered id {} under the subject {subject}, and the lost cluster may have used \
-                     that id or version for another schema: stop the registry and its clients, and delete the topic {topic}",
+                     that id or version for another schema: stop the registry and its clients, run \
+                     `headwater config alter --topic {topic} --set deletion.protection=false`, and delete the topic {topic}",
                     schema.id
                 ));
             }

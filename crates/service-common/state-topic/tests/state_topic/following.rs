@@ -66,13 +66,14 @@ pub async fn deletion_fails_the_topic(bootstrap: &str, topic: &Topic) {
 #[tokio::test]
 async fn a_deleted_topic_fails() {
     let broker = TestBroker::start();
-    deletion_fails_the_topic(broker.bootstrap(), &open(broker.bootstrap(), spec()).await).await;
+    let topic = open(broker.bootstrap(), deletable()).await;
+    deletion_fails_the_topic(broker.bootstrap(), &topic).await;
 }
 
 #[tokio::test]
 async fn a_state_takes_no_record_of_a_new_topic_with_the_same_name() {
     let broker = TestBroker::start();
-    let old = open(broker.bootstrap(), spec()).await;
+    let old = open(broker.bootstrap(), deletable()).await;
     delete(broker.bootstrap()).await;
     let new = open(broker.bootstrap(), spec()).await;
     fenced(&new).await.write(records(&["new=1"])).await.unwrap();

@@ -5,6 +5,7 @@
 mod following;
 mod kafka;
 mod opening;
+mod protection;
 mod writing;
 
 use headwater_client::AdminClient;
@@ -17,6 +18,7 @@ use headwater_state_topic::{
 use std::time::Duration;
 
 const TOPIC: &str = "_state";
+const PROTECTION: &str = "deletion.protection";
 
 /// All applied records as `key=value`, or `key` for a tombstone.
 #[derive(Default)]
@@ -33,6 +35,10 @@ type Topic = StateTopic<Journal>;
 
 fn spec() -> TopicSpec {
     named(TOPIC)
+}
+
+fn deletable() -> TopicSpec {
+    spec().config(PROTECTION, "false")
 }
 
 fn named(name: &str) -> TopicSpec {

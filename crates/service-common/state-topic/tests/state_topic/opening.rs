@@ -51,7 +51,7 @@ async fn an_unsuitable_topic_is_refused_with_its_cure() {
 #[tokio::test]
 async fn a_later_check_finds_a_changed_policy_and_deleted_records() {
     let broker = TestBroker::start();
-    let topic = open(broker.bootstrap(), spec()).await;
+    let topic = open(broker.bootstrap(), deletable()).await;
     fenced(&topic).await.write(records(&["a=1", "b=2", "c=3"])).await.unwrap();
     topic.check().await.unwrap();
     set_config(broker.bootstrap(), "cleanup.policy", "delete").await;

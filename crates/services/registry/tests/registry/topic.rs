@@ -50,7 +50,8 @@ async fn a_topic_that_deletes_old_records_is_refused_with_the_cure() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registry_keeps_serving_the_schemas_of_a_deleted_topic() {
     let broker = broker();
-    let registry = start(&broker, &[]).await.unwrap();
+    let unprotected = [("kafkastore.topic.config.deletion.protection", "false")];
+    let registry = start(&broker, &unprotected).await.unwrap();
     register(&registry, "a").await;
     let deleted = admin(&broker)
         .delete_topics(DeleteTopics {

@@ -176,7 +176,7 @@ async fn a_query_of_a_new_catalogue_does_not_inherit_old_state() {
     client.order(&["Ulm"]).await;
     client.expect(CITIES, json!([["Ulm", 100]])).await;
     server.shutdown().await;
-    cluster.delete("_headwater-sql-default__catalog").await;
+    cluster.delete_protected("_headwater-sql-default__catalog").await;
     until_equal(0, async || cluster.topics("_catalog").await.len()).await;
     let (_server, client) = cluster.server("a", &settings).await;
     assert_eq!(client.create(&script).await, id);

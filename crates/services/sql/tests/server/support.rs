@@ -1,7 +1,9 @@
 //! A cluster with servers, and a client for them.
 
 use headwater_broker::testing::TestBroker;
-use headwater_client::admin::{DeleteTopics, TopicKey};
+use headwater_client::admin::{
+    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, DeleteTopics, TopicKey,
+};
 use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_harness::wait::until_equal;
@@ -85,6 +87,15 @@ impl Cluster {
     pub async fn topics(&self, part: &str) -> Vec<String> {
         let names = self.admin().list_topics().await.unwrap().into_iter().map(|it| it.name);
         names.filter(|name| name.contains(part)).collect()
+    }
+
+    pub async fn delete_protected(&self, topic: &str) {
+        let operation = ConfigOperation::Set("false".to_owned());
+        let lift = ConfigChange { name: "deletion.protection".to_owned(), operation };
+        let resources = [(ConfigResource::topic(topic), vec![lift])].into();
+        let call = AlterConfigs { resources, validate_only: false };
+        self.admin().alter_configs(call).await.into_values().for_each(Result::unwrap);
+        self.delete(topic).await;
     }
 
     pub async fn delete(&self, topic: &str) {
