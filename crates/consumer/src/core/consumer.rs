@@ -149,6 +149,7 @@ impl Consumer {
         let group = settings.group.as_ref().map(|group| group.id.clone());
         let mut positions = Positions::new(settings.offset_reset);
         positions.began_ms = settings.began_ms;
+        positions.fails_out_of_range = settings.fails_out_of_range;
         Self {
             subscription: SubscriptionType::None,
             member_serial: 0,

@@ -121,6 +121,8 @@ pub(super) struct Positions {
     reset: OffsetReset,
     /// See [`Settings::began_ms`](super::settings::Settings::began_ms).
     pub(super) began_ms: i64,
+    /// See [`Settings::fails_out_of_range`](super::settings::Settings::fails_out_of_range).
+    pub(super) fails_out_of_range: bool,
     partitions: BTreeMap<TopicPartition, PartitionState>,
     /// The counter that supplies generation numbers and lookup ids.
     number: u64,
@@ -128,7 +130,13 @@ pub(super) struct Positions {
 
 impl Positions {
     pub(super) fn new(reset: OffsetReset) -> Self {
-        Self { reset, began_ms: 0, partitions: BTreeMap::new(), number: 0 }
+        Self {
+            reset,
+            began_ms: 0,
+            fails_out_of_range: false,
+            partitions: BTreeMap::new(),
+            number: 0,
+        }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &PartitionState)> {
@@ -282,12 +290,14 @@ impl Positions {
         source: &TopicPartition,
         error: ConsumerError,
     ) -> Option<ConsumerError> {
+        let fails =
+            self.fails_out_of_range && matches!(error, ConsumerError::OffsetOutOfRange { .. });
         match self.reset.start_at() {
-            Some(start) => {
+            Some(start) if !fails => {
                 self.reposition(source, start);
                 None
             }
-            None => {
+            _ => {
                 self.require_seek(source);
                 Some(error)
             }

@@ -113,6 +113,11 @@ pub struct Settings {
     pub group: Option<GroupSettings>,
     /// `auto.offset.reset`
     pub offset_reset: OffsetReset,
+    /// Whether a position outside of the log is an error, whatever `offset_reset` says. (Java has no such setting.)
+    pub fails_out_of_range: bool,
+    /// Whether a partition that was added after the group's start is read from its beginning, whatever `offset_reset`
+    /// says. The consumer tells that from the time of the partition's first record. (Java has no such setting.)
+    pub reads_added_partitions: bool,
     /// `isolation.level`
     pub isolation: Isolation,
     /// `auto.commit.interval.ms`; `None` where `enable.auto.commit` is false.
@@ -151,6 +156,8 @@ impl Default for Settings {
         Self {
             group: None,
             offset_reset: OffsetReset::default(),
+            fails_out_of_range: false,
+            reads_added_partitions: false,
             isolation: Isolation::default(),
             auto_commit_ms: Some(5_000),
             rack: None,

@@ -3,6 +3,7 @@
 //! This one task polls all calls in flight, so a response makes only one hop between the connection and the
 //! application. The core's lock is never held across an await.
 
+use super::added;
 use super::meter::ConsumerMetrics;
 use super::warnings::Warnings;
 use crate::calls::{Connections, execute};
@@ -48,6 +49,8 @@ pub(super) struct Shared {
     pub(super) metrics: ConsumerMetrics,
     pub(super) warnings: Arc<Warnings>,
     group: Option<String>,
+    /// With `reads_added_partitions`: the time of the consumer's start, in milliseconds since 1970.
+    reads_added_since_ms: Option<i64>,
 }
 
 pub(super) struct State {
@@ -68,6 +71,8 @@ impl Shared {
     pub(super) fn new(client: Client, settings: Settings, callbacks: Callbacks) -> Self {
         let group = settings.group.as_ref().map(|group| group.id.clone());
         let interceptors = settings.interceptors.clone();
+        let today_ms = settings.began_ms.saturating_add_unsigned(client.now_ms());
+        let reads_added_since_ms = settings.reads_added_partitions.then_some(today_ms);
         let mut core = core::Consumer::new(settings, client.now_ms());
         core.enable_session_check();
         let state = State {
@@ -87,6 +92,7 @@ impl Shared {
             metrics: ConsumerMetrics::default(),
             warnings: Arc::new(Warnings::new(group.clone())),
             group,
+            reads_added_since_ms,
         }
     }
 
@@ -227,7 +233,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     }
                     let timeout_ms = matches!(call, Call::Group { .. })
                         .then(|| shared.state.lock().core.heartbeat_timeout_ms(client.now_ms()));
-                    in_flight.push(execute(connections.clone(), call, timeout_ms.flatten()));
+                    match (call, shared.reads_added_since_ms) {
+                        (Call::FetchOffsets { ticket, call }, Some(since_ms)) => {
+                            let client = client.clone();
+                            in_flight.push(async move {
+                                let starts = added::starts(&client, call, since_ms).await;
+                                Outcome::FetchedOffsets(ticket, starts)
+                            });
+                        }
+                        (call, _) => {
+                            in_flight.push(execute(connections.clone(), call, timeout_ms.flatten()))
+                        }
+                    }
                 }
                 Action::Learn(hint) => client.update_cluster(|cluster| cluster.after_hint(&hint)),
                 Action::Wait { until_ms } => break until_ms,

@@ -2,6 +2,7 @@
 //! hold.
 
 mod ack;
+mod added;
 mod blocking;
 mod checkpoint;
 mod config;
