@@ -9,7 +9,7 @@ use crate::settings::{SubjectStrategy, WriterSchema};
 use bytes::Bytes;
 use headwater_client::typed::Part;
 use headwater_formats::framing::{self, BodyForm, SchemaId};
-use headwater_formats::{Codec, FormatError, JsonStyle, Schema, Value};
+use headwater_formats::{Codec, FormatError, JsonForm, Schema, Value};
 use headwater_schemas::{ParsedSchema, SchemaType};
 use std::sync::Arc;
 use std::time::Duration;
@@ -167,7 +167,7 @@ impl RecordReader {
     /// It gives `None` if neither the payload nor the header has Confluent's framing.
     ///
     /// # Errors
-    /// The record names a schema that does not exist ([`RegistryError::is_bad_record`]), it is encrypted as a whole
+    /// The record names a schema that does not exist ([`RegistryError::is_bad_record`]), its readers must run a rule
     /// ([`RegistryError::Rule`]), or the registry has failed.
     pub async fn open_in(
         &self,
@@ -251,13 +251,9 @@ impl Framed {
         self.found.schema.schema_type()
     }
 
-    /// Appends it as JSON in the given style.
-    pub fn write_json_with(
-        &self,
-        style: JsonStyle,
-        out: &mut Vec<u8>,
-    ) -> Result<(), RegistryError> {
-        self.codec.to_json_with(&self.body, style, out).map_err(RegistryError::record)
+    /// Appends it as JSON in the given form.
+    pub fn write_json_with(&self, form: JsonForm, out: &mut Vec<u8>) -> Result<(), RegistryError> {
+        self.codec.to_json_with(&self.body, form, out).map_err(RegistryError::record)
     }
 
     /// The schema of [`value`](Self::value).
@@ -296,7 +292,7 @@ impl Framed {
 ///
 /// `message` chooses a Protobuf message by its full name. Without it the first message of the file counts.
 ///
-/// Each constructor fails with [`RegistryError::Rule`] if a rule of the schema or of its subject requires encryption.
+/// Each constructor fails with [`RegistryError::Rule`] if the schema or its subject has a rule for writes.
 /// The writer checks that again in the background, every `latest.cache.ttl.sec`, so a record can get this error too.
 #[derive(Debug)]
 pub struct RecordWriter {
@@ -441,13 +437,9 @@ impl RecordWriter {
         self.write(|out| self.codec.from_standard_json(json, out))
     }
 
-    /// The framed bytes of a JSON text in the given style.
-    pub fn encode_json_with(
-        &self,
-        json: &[u8],
-        style: JsonStyle,
-    ) -> Result<Vec<u8>, RegistryError> {
-        self.write(|out| self.codec.from_json_with(json, style, out))
+    /// The framed bytes of a JSON text in the given form.
+    pub fn encode_json_with(&self, json: &[u8], form: JsonForm) -> Result<Vec<u8>, RegistryError> {
+        self.write(|out| self.codec.from_json_with(json, form, out))
     }
 
     fn write(

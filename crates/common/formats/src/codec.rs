@@ -8,7 +8,7 @@
 
 #[cfg(feature = "protobuf")]
 use crate::protobuf::{ProtobufCodec, ProtobufNulls};
-use crate::style::{JsonForm, JsonStyle};
+use crate::style::JsonForm;
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::{Import, ParsedSchema, SchemaType};
@@ -198,7 +198,7 @@ impl Codec {
     ///
     /// The body is damaged.
     pub fn to_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        self.to_json_with(body, JsonForm::Readable.into(), out)
+        self.to_json_with(body, JsonForm::Readable, out)
     }
 
     /// Appends the body for JSON in the form that [`to_json`](Self::to_json) writes.
@@ -210,7 +210,7 @@ impl Codec {
     ///
     /// The text is not JSON, or it does not follow the schema.
     pub fn from_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        self.from_json_with(json, JsonForm::Readable.into(), out)
+        self.from_json_with(json, JsonForm::Readable, out)
     }
 
     /// As [`to_json`](Self::to_json), but Avro has the JSON encoding of its specification: unions have
@@ -220,7 +220,7 @@ impl Codec {
     ///
     /// The body is damaged.
     pub fn to_standard_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        self.to_json_with(body, JsonForm::Standard.into(), out)
+        self.to_json_with(body, JsonForm::Standard, out)
     }
 
     /// Appends the body for JSON in the form that [`to_standard_json`](Self::to_standard_json) writes.
@@ -229,28 +229,28 @@ impl Codec {
     ///
     /// The text is not JSON, or it does not follow the schema.
     pub fn from_standard_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        self.from_json_with(json, JsonForm::Standard.into(), out)
+        self.from_json_with(json, JsonForm::Standard, out)
     }
 
-    /// As [`to_json`](Self::to_json), in any style.
+    /// As [`to_json`](Self::to_json), in any form.
     pub fn to_json_with(
         &self,
         body: &Bytes,
-        style: JsonStyle,
+        form: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        all_or_nothing(out, |out| dispatch!(self, codec => codec.to_json(body, style, out)))
+        all_or_nothing(out, |out| dispatch!(self, codec => codec.to_json(body, form, out)))
     }
 
-    /// As [`from_json`](Self::from_json), in any style.
+    /// As [`from_json`](Self::from_json), in any form.
     #[allow(clippy::wrong_self_convention, reason = "the name mirrors `from_json`")]
     pub fn from_json_with(
         &self,
         json: &[u8],
-        style: JsonStyle,
+        form: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        all_or_nothing(out, |out| dispatch!(self, codec => codec.from_json(json, style, out)))
+        all_or_nothing(out, |out| dispatch!(self, codec => codec.from_json(json, form, out)))
     }
 
     /// The message indexes for the framing. Only Protobuf has them.

@@ -60,6 +60,16 @@ impl FormatError {
         Self::new(kind, &format_args!("the value nests more than {most} levels deep"))
     }
 
+    /// Names the field that the writer has probably meant, if there is one.
+    #[cold]
+    #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+    pub(crate) fn suggest(mut self, meant: Option<&str>) -> Self {
+        if let Some(meant) = meant {
+            self.0.reason = format!("{}; did you mean `{meant}`?", self.0.reason);
+        }
+        self
+    }
+
     fn new(kind: ErrorKind, reason: &dyn fmt::Display) -> Self {
         Self(Box::new(Details { kind, reason: reason.to_string(), path: String::new() }))
     }

@@ -36,7 +36,7 @@ pub use intern::intern;
 pub use json::plan::{ONE_OF, is_inline};
 pub use json::surrogates::replaced_surrogates;
 pub use json::template::JsonTemplate;
-pub use style::{JsonForm, JsonStyle, UnknownFields};
+pub use style::JsonForm;
 pub use utf8::{invalid_utf8_texts, lossy_utf8};
 pub mod json;
 #[cfg(feature = "json-schema")]

@@ -77,3 +77,9 @@ pub const AVRO_JSON_STEPS_BASE_MAX: usize = 500_000;
 
 /// The further steps for each byte of the JSON text or of the schema.
 pub const AVRO_JSON_STEPS_PER_BYTE_MAX: usize = 8;
+
+/// A longer name of a member is not compared with those of the schema, because that takes quadratic time.
+pub const COMPARED_NAME_BYTES_MAX: usize = 64;
+
+/// The most pairs of names that the search for misspelt members compares in one record of a JSON Schema.
+pub const JSON_SCHEMA_COMPARISONS_MAX: usize = 10_000;

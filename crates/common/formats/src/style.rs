@@ -1,14 +1,5 @@
 //! The choices for the JSON of a record. The REST proxy needs other ones than the tools for people.
 
-/// How a [`Codec`](crate::Codec) converts between JSON and a body.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct JsonStyle {
-    /// The spelling of values and names.
-    pub form: JsonForm,
-    /// The handling of a member that an Avro record lacks.
-    pub unknown_fields: UnknownFields,
-}
-
 /// The spelling of values and names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum JsonForm {
@@ -23,20 +14,4 @@ pub enum JsonForm {
     /// - Protobuf fields are printed under their JSON names, and unset proto2 fields with their defaults.
     /// - A record of a JSON Schema is stored with its defaults, in Java's order and spelling.
     Confluent,
-}
-
-/// The handling of a member that an Avro record lacks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum UnknownFields {
-    /// The conversion fails.
-    #[default]
-    Reject,
-    /// The member is dropped, as in Confluent's REST proxy.
-    Ignore,
-}
-
-impl From<JsonForm> for JsonStyle {
-    fn from(form: JsonForm) -> Self {
-        Self { form, unknown_fields: UnknownFields::Reject }
-    }
 }

@@ -11,7 +11,6 @@ use headwater_consumer::ConsumerConfig;
 use headwater_http::{HttpSettings, log_warnings, unknown_settings, with_providers};
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
-use headwater_registry_client::formats::{JsonForm, JsonStyle, UnknownFields};
 use headwater_settings::{
     Budget, Finding, Memory, Properties, Setting, Settings, at_least, flag, number, take,
     take_table, text,
@@ -22,9 +21,6 @@ use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8082;
 const REGISTRY: &str = "schema.registry.";
-/// The JSON of keys and values that have a schema.
-pub(crate) const JSON_STYLE: JsonStyle =
-    JsonStyle { form: JsonForm::Confluent, unknown_fields: UnknownFields::Reject };
 
 const USE_QUOTA: &str = "give the proxy's Kafka user a quota";
 const USE_ACLS: &str = "limit the callers with ACLs";
@@ -33,6 +29,8 @@ const KEEP_KEYS: &str = "without it, the proxy rewrites JSON keys as Confluent's
     partition. While 0.1.4 still runs with it, make the clients send each `json` key as a `string` with its stored text, and each `jsonschema` key as \
     `binary` with its stored bytes. No record may name another partition than its path. Then remove the setting. \
     The changelog's upgrade notes from 0.1.4 have examples, and the other changes";
+const KEEP_FIELDS: &str = "the proxy rejects a value with a field that its Avro schema lacks. Add such fields to the \
+    schema, or make the clients leave them out. Then remove the setting";
 
 /// A security setting that the proxy cannot honour.
 const fn refused(name: &'static str, fix: &'static str) -> Setting {
@@ -45,7 +43,6 @@ headwater_settings::table! {
     HOST_NAME = text("host.name");
     SERVES_V2 = flag("api.v2.enable").or("true");
     SERVES_V3 = flag("api.v3.enable").or("true");
-    UNKNOWN_FIELDS = text("avro.unknown.fields").one_of(&["ignore", "reject"]).or("ignore");
     INSTANCE_TIMEOUT = at_least("consumer.instance.timeout.ms", 0).or("300000");
     INSTANCES = at_least("consumer.instances.max", 0);
     FETCH_WAIT = at_least("consumer.request.timeout.ms", 0).or("1000");
@@ -53,6 +50,7 @@ headwater_settings::table! {
     FETCH_BYTES = at_least("fetch.min.bytes", i64::MIN).or("-1");
     READERS = number("stream.readers.max", 0, u16::MAX as i64);
     _ = Setting::refused("api.compatibility", KEEP_KEYS).one_of(&["confluent"]);
+    _ = Setting::refused("avro.unknown.fields", KEEP_FIELDS).one_of(&["reject"]);
     _ = refused("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins");
     _ = refused("confluent.rest.auth.propagate.method", "set authentication.method=KAFKA, and the callers' ACLs apply");
     _ = refused("rate.limit.enable", USE_QUOTA);
@@ -83,6 +81,7 @@ const CLIENT_DEFAULTS: [(&str, &str); 2] =
 const PRODUCER_DEFAULTS: [(&str, &str); 1] = [("max.block.ms", "20000")];
 /// A consumer that seeks must wait for its last fetch.
 const FETCH_WAIT_DEFAULT: (&str, &str) = ("fetch.max.wait.ms", "100");
+const ISOLATION_DEFAULT: (&str, &str) = ("isolation.level", "read_committed");
 
 /// A proxy cannot start with these settings. The text names the setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,12 +97,13 @@ pub struct RestConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) serves_v2: bool,
     pub(crate) serves_v3: bool,
-    pub(crate) ignores_unknown_fields: bool,
     pub(crate) admin: (Security, ClientConfig),
     pub(crate) producer: (Security, ProducerConfig),
     /// Whether the records of a request wait for those of others, because the user has set `linger.ms`.
     pub(crate) lingers: bool,
     pub(crate) consumer: (Security, ConsumerConfig),
+    /// Whether the operator has chosen the consumers' `auto.offset.reset`.
+    pub(crate) has_offset_reset: bool,
     pub(crate) registry: Option<RegistryClient>,
     pub(crate) registers_schemas: bool,
     pub(crate) key_strategy: Strategy,
@@ -158,9 +158,10 @@ impl RestConfig {
         let prefetch_bytes = prefetch.max(PREFETCH_BYTES_MIN);
         let prefetch = prefetch_bytes.to_string();
         let consumer = with(
-            &[("fetch.max.bytes", &prefetch), FETCH_WAIT_DEFAULT],
+            &[("fetch.max.bytes", &prefetch), FETCH_WAIT_DEFAULT, ISOLATION_DEFAULT],
             take(&mut given, "consumer."),
         );
+        let has_offset_reset = consumer.contains_key("auto.offset.reset");
         let known =
             [TABLE, OF_SERIALIZERS, &["bootstrap.servers", "schema.registry.url"].map(text)]
                 .concat();
@@ -177,7 +178,6 @@ impl RestConfig {
             host_name: own.value(HOST_NAME),
             serves_v2: own.flag(SERVES_V2),
             serves_v3: own.flag(SERVES_V3),
-            ignores_unknown_fields: own.text(UNKNOWN_FIELDS) == "ignore",
             admin: Security::with_config(admin, ClientConfig::from_properties)
                 .map_err(about("client.* or admin.*"))?,
             lingers: producer.contains_key("linger.ms"),
@@ -185,6 +185,7 @@ impl RestConfig {
                 .map_err(about("client.* or producer.*"))?,
             consumer: Security::with_config(consumer, ConsumerConfig::from_properties)
                 .map_err(about("client.* or consumer.*"))?,
+            has_offset_reset,
             registers_schemas: serializers.flag(REGISTERS),
             key_strategy: strategy(&serializers, KEY_STRATEGY)?,
             value_strategy: strategy(&serializers, VALUE_STRATEGY)?,

@@ -2,7 +2,7 @@
 
 use crate::call::write;
 use crate::caller::Caller;
-use crate::config::{JSON_STYLE, RestConfig};
+use crate::config::RestConfig;
 use crate::encode::Strategy;
 use crate::format::{BASE64, Format};
 use crate::refusal::code;
@@ -10,6 +10,7 @@ use crate::unicode::{BOM, to_utf8};
 use base64::Engine;
 use bytes::Bytes;
 use headwater_consumer::Record;
+use headwater_registry_client::formats::JsonForm;
 use headwater_registry_client::formats::framing::{KEY_HEADER, SchemaId};
 use headwater_registry_client::formats::json::append_compact;
 use headwater_registry_client::formats::show::{self, Guess};
@@ -128,7 +129,7 @@ impl Decoders {
             let (found, wanted) = (format.name(), wanted.name());
             return Err(Undecoded::Record(format!("the {part} is {found}, not {wanted}")));
         }
-        framed.write_json_with(JSON_STYLE, out).map_err(failed)?;
+        framed.write_json_with(JsonForm::Confluent, out).map_err(failed)?;
         Ok((format, Some(framed.id())))
     }
 }

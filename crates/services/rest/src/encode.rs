@@ -1,19 +1,16 @@
 //! Turns the JSON of a key or a value into the bytes of a record. `encoders` finds the schema for it.
 
-use crate::config::JSON_STYLE;
 use crate::format::{BASE64, Format};
 use crate::limits::{ENCODED_BYTES_MAX, SCHEMA_DATA_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
-use crate::server::Shared;
 use base64::Engine;
+use headwater_registry_client::formats::JsonForm;
 use headwater_registry_client::formats::json::{append_compact, normalize};
-use headwater_registry_client::formats::{JsonStyle, UnknownFields};
 use headwater_registry_client::{Definition, RecordWriter, SubjectStrategy};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The rule that gives the subject of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -74,8 +71,6 @@ pub(crate) struct Writer {
     pub defaults_cost: usize,
     /// The first value makes a JSON Schema compile its validator.
     pub is_compiled: AtomicBool,
-    /// Whether the log has a warning about ignored members.
-    has_warned: AtomicBool,
 }
 
 impl Writer {
@@ -83,8 +78,7 @@ impl Writer {
         // The renewal of an encoder checks the rules.
         let records = records.without_rule_check();
         let defaults_cost = crate::memory::defaults_cost(&definition);
-        let (is_compiled, has_warned) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { records, subject, definition, defaults_cost, is_compiled, has_warned }
+        Self { records, subject, definition, defaults_cost, is_compiled: AtomicBool::new(false) }
     }
 
     /// The estimated memory of its schema.
@@ -92,8 +86,8 @@ impl Writer {
         self.records.schema_bytes()
     }
 
-    fn append(&self, json: &str, style: JsonStyle, out: &mut Vec<u8>) -> Outcome<()> {
-        let bytes = self.records.encode_json_with(json.as_bytes(), style);
+    fn append(&self, json: &str, out: &mut Vec<u8>) -> Outcome<()> {
+        let bytes = self.records.encode_json_with(json.as_bytes(), JsonForm::Confluent);
         let bytes = bytes.map_err(|error| Refusal::new(code::CONVERSION, error))?;
         check_encoded(out.len() + bytes.len())?;
         out.extend(bytes);
@@ -102,37 +96,15 @@ impl Writer {
 }
 
 impl Encoder {
-    /// By default it leaves out the members that an Avro record lacks. It then counts the data, and warns.
-    pub fn append(&self, shared: &Shared, data: &RawValue, out: &mut Vec<u8>) -> Outcome<()> {
-        let may_ignore = self.format == Format::Avro && shared.config.ignores_unknown_fields;
-        let writer = match (self.append_exactly(data, out), &self.writer) {
-            (Err(error), Some(writer)) if may_ignore && error.error_code == code::CONVERSION => {
-                writer
-            }
-            (outcome, _) => return outcome,
-        };
-        let style = JsonStyle { unknown_fields: UnknownFields::Ignore, ..JSON_STYLE };
-        writer.append(data.get(), style, out)?;
-        shared.values_with_unknown_fields.fetch_add(1, Relaxed);
-        if !writer.has_warned.swap(true, Relaxed) {
-            tracing::warn!(
-                subject = ?writer.subject,
-                schema_id = self.schema_id,
-                "the proxy leaves out members that the schema lacks. With avro.unknown.fields=reject they are errors"
-            );
-        }
-        Ok(())
-    }
-
     /// It rejects a member that the schema lacks.
-    pub fn append_exactly(&self, data: &RawValue, out: &mut Vec<u8>) -> Outcome<()> {
+    pub fn append(&self, data: &RawValue, out: &mut Vec<u8>) -> Outcome<()> {
         let json = data.get();
         match (&self.writer, self.format) {
             (Some(_), _) if json.len() > SCHEMA_DATA_BYTES_MAX => {
                 let message = format!("data with a schema may have {SCHEMA_DATA_BYTES_MAX} bytes");
                 return Err(Refusal::new(413, message));
             }
-            (Some(writer), _) => writer.append(json, JSON_STYLE, out)?,
+            (Some(writer), _) => writer.append(json, out)?,
             (None, Format::Binary) => decode_base64(&string(json)?, out)?,
             (None, Format::String) => out.extend_from_slice(string(json)?.as_bytes()),
             (None, _) => {

@@ -20,8 +20,6 @@ use headwater_registry_client::formats::invalid_utf8_texts;
 use headwater_settings::{Account, Budget, Pool};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -39,8 +37,6 @@ pub(crate) struct Shared {
     pub authorizer: Authorizer,
     pub producer: Producer,
     pub encoders: Encoders,
-    /// The keys and values that were encoded without some of their members.
-    pub values_with_unknown_fields: AtomicU64,
     pub decoders: Decoders,
     pub subjects: SubjectCache,
     pub instances: Instances,
@@ -100,7 +96,6 @@ impl RestProxy {
             admin,
             producer: producer.map_err(StartError::permanent)?,
             encoders: Encoders::default(),
-            values_with_unknown_fields: AtomicU64::new(0),
             decoders: Decoders::new(&config),
             subjects: SubjectCache::default(),
             instances: Instances::default(),
@@ -156,11 +151,6 @@ fn metrics(shared: &Shared) -> String {
         "headwater_rest_stream_readers",
         &[],
         shared.config.readers_max - shared.readers.available_permits(),
-    );
-    page.add(
-        "headwater_rest_values_with_unknown_fields_total",
-        &[],
-        shared.values_with_unknown_fields.load(Relaxed),
     );
     page.add("headwater_rest_invalid_utf8_texts_total", &[], invalid_utf8_texts());
     page.describe(include_str!("metrics.md"));

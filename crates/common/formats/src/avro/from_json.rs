@@ -6,12 +6,12 @@ use super::plan::{Op, Plan};
 use super::to_json::usual_token;
 use super::wire::{Result, deeper, put_bytes, put_count, put_decimal, put_long};
 use crate::json::number::{self, Float};
-use crate::json::raw::{Member, Raw};
+use crate::json::raw::{Member, Raw, nearest_field};
 use crate::json::scan::Token;
 use crate::limits::{
     AVRO_JSON_STEPS_BASE_MAX, AVRO_JSON_STEPS_PER_BYTE_MAX, AVRO_OUTPUT_BYTES_MAX,
 };
-use crate::style::{JsonForm, JsonStyle, UnknownFields};
+use crate::style::JsonForm;
 use crate::{Decimal, ErrorKind, FormatError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -30,14 +30,18 @@ const FRACTION_AS_INTEGER: usize = 1;
 const ROUNDED_TO_DOUBLE: usize = 2;
 const ROUNDED_TO_FLOAT: usize = 3;
 
-pub(super) fn from_json(plan: &Plan, json: &[u8], style: JsonStyle, out: &mut Vec<u8>) -> Result {
-    let dialect = match style.form {
+pub(super) fn from_json(plan: &Plan, json: &[u8], form: JsonForm, out: &mut Vec<u8>) -> Result {
+    let dialect = match form {
         JsonForm::Readable => Dialect::People,
         JsonForm::Standard | JsonForm::Confluent => Dialect::Standard,
     };
-    let mut encoder = JsonEncoder::new(plan, json.len());
-    encoder.unknown_fields = style.unknown_fields;
-    encoder.value(plan.root, Raw::parse(json)?, dialect, 0, out)
+    let (record, start) = (Raw::parse(json)?, out.len());
+    let mut write = |explains| {
+        out.truncate(start);
+        let mut encoder = JsonEncoder { explains, ..JsonEncoder::new(plan, json.len()) };
+        encoder.value(plan.root, record, dialect, 0, out)
+    };
+    write(false).or_else(|_| write(true))
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -54,7 +58,9 @@ pub(super) struct JsonEncoder<'a> {
     plan: &'a Plan,
     types: &'a Types,
     steps_left: usize,
-    unknown_fields: UnknownFields,
+    /// Whether errors name the nearest field and branch. Only a second attempt pays for that, because the trials of a
+    /// valid record's unions fail too.
+    explains: bool,
     /// The sum of the penalties in the innermost trial of a branch. `None` outside a trial.
     penalty: Option<usize>,
 }
@@ -66,7 +72,7 @@ impl<'a> JsonEncoder<'a> {
             plan,
             types: plan.types(),
             steps_left: steps.saturating_add(AVRO_JSON_STEPS_BASE_MAX),
-            unknown_fields: UnknownFields::Reject,
+            explains: false,
             penalty: None,
         }
     }
@@ -267,10 +273,17 @@ impl<'a> JsonEncoder<'a> {
     ) -> Result {
         let mut unused: BTreeMap<_, _> = self.members(json)?.into_iter().collect();
         let given: Vec<_> = fields.iter().map(|field| unused.remove(field.name.as_str())).collect();
-        let is_strict = dialect != Dialect::Default && self.unknown_fields == UnknownFields::Reject;
-        if let Some(unknown) = unused.into_keys().next().filter(|_| is_strict) {
+        if dialect != Dialect::Default
+            && let Some(unknown) = unused.into_keys().next()
+        {
             self.spend(fields.len() / STEP_BYTES)?;
-            return Err(FormatError::data("the schema has no such field").in_field(&unknown));
+            let mut error = FormatError::data("the schema has no such field");
+            if self.explains {
+                self.spend(fields.len())?;
+                let names = fields.iter().map(|field| field.name.as_str());
+                error = error.suggest(nearest_field(&unknown, names));
+            }
+            return Err(error.in_field(&unknown));
         }
         for (field, given) in fields.iter().zip(given) {
             match (given, &field.default) {
@@ -304,29 +317,10 @@ impl<'a> JsonEncoder<'a> {
             put_count(at, out);
             return self.value(*branch, *inner, dialect, depth, out);
         }
-        let (outer_penalty, unknown_fields) = (self.penalty, self.unknown_fields);
-        if unknown_fields == UnknownFields::Ignore
-            && !self.is_clear(branches, json.token(), only.as_ref().map(|(key, _)| &**key))
-        {
-            self.unknown_fields = UnknownFields::Reject;
-        }
-        let penalty = self.best_branch(branches, json, dialect, depth, out);
-        self.unknown_fields = unknown_fields;
-        let penalty = penalty?;
+        let outer_penalty = self.penalty;
+        let penalty = self.best_branch(branches, json, dialect, depth, out)?;
         self.penalty = outer_penalty.map(|sum| sum + penalty);
         Ok(())
-    }
-
-    /// Whether a value without a wrapper can only mean one branch. Otherwise its members must not be ignored,
-    /// because they may belong to another branch, or be a misspelled wrapper around the whole value.
-    fn is_clear(&self, branches: &[NodeId], token: Token, only_key: Option<&str>) -> bool {
-        let mut takers = branches.iter().filter(|it| usual_token(self.plan, **it) == token);
-        match (takers.next().map(|it| self.types.kind(*it)), takers.next(), only_key) {
-            (Some(Kind::Record { fields, .. }), None, Some(key)) => {
-                fields.iter().any(|field| field.name == key)
-            }
-            (first, second, _) => first.is_some() && second.is_none(),
-        }
     }
 
     /// Writes the first branch with the lowest penalty, and returns that penalty.
@@ -382,8 +376,34 @@ impl<'a> JsonEncoder<'a> {
         errors.retain(|(is_usual, branch, _)| {
             *is_usual || token == Token::Number && matches!(plan.op(*branch), Op::Decimal { .. })
         });
+        if self.explains && token == Token::Object && errors.len() > 1 {
+            let (members, mut nearest) = (self.members(json)?, (0, None));
+            for (_, branch, error) in errors {
+                let likeness = self.likeness(branch, &members)?;
+                if likeness > nearest.0 {
+                    nearest = (likeness, Some(error));
+                }
+            }
+            return Err(nearest.1.unwrap_or_else(|| self.mismatch(branches, token)));
+        }
         let only = errors.pop().filter(|_| errors.is_empty());
         Err(only.map_or_else(|| self.mismatch(branches, token), |(.., error)| error))
+    }
+
+    /// How well the names of an object fit a record: 2 for each of its fields, and 1 for each misspelt one.
+    fn likeness(&mut self, branch: NodeId, members: &[Member<'_>]) -> Result<usize> {
+        let Kind::Record { fields, .. } = self.types.kind(branch) else { return Ok(0) };
+        let mut sum = 0;
+        for (name, _) in members {
+            self.spend(fields.len())?;
+            let names = || fields.iter().map(|field| field.name.as_str());
+            if names().any(|field| field == name) {
+                sum += 2;
+            } else if nearest_field(name, names()).is_some() {
+                sum += 1;
+            }
+        }
+        Ok(sum)
     }
 
     fn mismatch(&self, expected: &[NodeId], found: Token) -> FormatError {

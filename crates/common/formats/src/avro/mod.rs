@@ -19,7 +19,7 @@ pub(crate) use from_connect::schema_text;
 
 use self::plan::Plan;
 use self::resolve::Resolution;
-use crate::style::JsonStyle;
+use crate::style::JsonForm;
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::ParsedSchema;
@@ -86,20 +86,20 @@ impl AvroCodec {
     pub fn to_json(
         &self,
         body: &Bytes,
-        style: JsonStyle,
+        form: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        to_json::to_json(&self.plan, &self.for_reader(body)?, style.form, out)
+        to_json::to_json(&self.plan, &self.for_reader(body)?, form, out)
     }
 
     #[allow(clippy::wrong_self_convention, reason = "the name mirrors `to_json`")]
     pub fn from_json(
         &self,
         json: &[u8],
-        style: JsonStyle,
+        form: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        from_json::from_json(&self.plan, json, style, out)
+        from_json::from_json(&self.plan, json, form, out)
     }
 
     pub fn transcode(&self, body: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {

@@ -3,7 +3,7 @@
 //! Each level scans its parts again. The bound on the depth bounds that work.
 
 use super::scan::{Dialect, DialectScanner, Record, Token, not_utf8, parts};
-use crate::limits::VALUE_DEPTH_MAX;
+use crate::limits::{COMPARED_NAME_BYTES_MAX, VALUE_DEPTH_MAX};
 use crate::{ErrorKind, FormatError};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -87,6 +87,17 @@ impl<'a> Raw<'a> {
         }
         Ok(members)
     }
+}
+
+/// The field of which the name of a member is probably a misspelling.
+pub(crate) fn nearest_field<'a>(
+    name: &str,
+    fields: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
+    if name.len() > COMPARED_NAME_BYTES_MAX {
+        return None;
+    }
+    headwater_types::nearest(name, fields.filter(|it| it.len() <= COMPARED_NAME_BYTES_MAX))
 }
 
 pub(crate) fn repeated() -> FormatError {

@@ -22,7 +22,7 @@ const FIRST_MEMBER_BYTES: usize = 64;
 pub(super) struct Defaults(Vec<Node>);
 
 #[derive(Default)]
-struct Node {
+pub(super) struct Node {
     /// The bits of the tokens that `type` rules out.
     excluded: u8,
     /// The strings of `enum` or `const`, if the schema has one of these keywords.
@@ -31,11 +31,13 @@ struct Node {
     default: Option<Vec<u8>>,
     all: Vec<usize>,
     unions: Vec<Vec<usize>>,
-    properties: BTreeMap<String, usize>,
+    pub properties: BTreeMap<String, usize>,
     /// The properties that get a default.
-    defaulted: Vec<(String, usize)>,
-    required: BTreeSet<String>,
-    is_closed: bool,
+    pub defaulted: Vec<(String, usize)>,
+    pub required: BTreeSet<String>,
+    pub is_closed: bool,
+    /// Whether the author has written a rule for the members that `properties` does not list.
+    pub expects_others: bool,
     other_properties: Option<usize>,
     tuple: Vec<usize>,
     other_items: Option<usize>,
@@ -54,14 +56,48 @@ impl Defaults {
 
     /// Appends normalized JSON with its defaults, and tells whether it has added any.
     pub fn fill(&self, json: Raw<'_>, out: &mut Vec<u8>) -> Result<bool, FormatError> {
-        let mut writer = Writer { nodes: &self.0, filled_bytes: 0, out };
+        let mut writer = Writer { defaults: self, filled_bytes: 0, out };
         writer.value(json, vec![0]).map(|()| writer.filled_bytes > 0)
+    }
+
+    /// The nodes of `pending`, and those that they apply to the same value.
+    pub fn applicable(
+        &self,
+        mut pending: Vec<usize>,
+        json: Raw<'_>,
+        members: &BTreeMap<&str, Raw<'_>>,
+    ) -> Vec<&Node> {
+        let (all, mut seen, mut found) = (&self.0, BTreeSet::new(), Vec::new());
+        let member_fits = |node: &Node, name: &str, value: Raw<'_>| {
+            let property = node.properties.get(name).and_then(|position| all.get(*position));
+            property.map_or(!node.is_closed, |property| property.allows(value))
+        };
+        let may_match = |node: &Node| {
+            let has_required = || node.required.iter().all(|it| members.contains_key(it.as_str()));
+            node.allows(json)
+                && (json.token() != Token::Object || has_required())
+                && members.iter().all(|(name, value)| member_fits(node, name, *value))
+        };
+        while let Some(position) = pending.pop() {
+            let Some(node) = all.get(position).filter(|_| seen.insert(position)) else { continue };
+            pending.extend(&node.all);
+            for branches in &node.unions {
+                let only = |fits: &dyn Fn(&Node) -> bool| {
+                    let mut fitting = branches.iter().filter(|it| all.get(**it).is_some_and(fits));
+                    fitting.next().filter(|_| fitting.next().is_none()).copied()
+                };
+                // An invalid value still means the only branch of its type.
+                pending.extend(only(&may_match).or_else(|| only(&|node| node.allows(json))));
+            }
+            found.push(node);
+        }
+        found
     }
 }
 
 /// Appends normalized JSON in Java's order, without defaults.
 pub(super) fn reorder(json: Raw<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
-    Writer { nodes: &[], filled_bytes: 0, out }.value(json, Vec::new())
+    Writer { defaults: &Defaults(Vec::new()), filled_bytes: 0, out }.value(json, Vec::new())
 }
 
 struct Loader<'a> {
@@ -93,13 +129,16 @@ impl<'a> Loader<'a> {
     }
 
     fn node(&mut self, json: &'a Json) -> Node {
+        let tuple = if self.schema.is_modern() { "prefixItems" } else { "items" };
+        let of_others = ["additionalProperties", "patternProperties", "unevaluatedProperties"];
         let mut node = Node {
+            expects_others: of_others.iter().any(|keyword| json.get(keyword).is_some()),
             excluded: json.get("type").map_or(0, |names| !tokens(names)),
             constants: json.get("enum").or(json.get("const")).map(|it| strings(it).collect()),
             all: self.list(json.get("allOf")),
             unions: ["anyOf", "oneOf"].map(|keyword| self.list(json.get(keyword))).into(),
             required: json.get("required").into_iter().flat_map(strings).collect(),
-            tuple: self.list(json.get("items")),
+            tuple: self.list(json.get(tuple)),
             ..Node::default()
         };
         // Many schemas give a string the default null. That would make the record invalid.
@@ -150,6 +189,16 @@ fn tokens(names: &Json) -> u8 {
 }
 
 impl Node {
+    /// The node of an array's item.
+    pub fn item(&self, index: usize) -> Option<usize> {
+        self.tuple.get(index).copied().or(self.other_items)
+    }
+
+    /// The node of an object's member.
+    pub fn member(&self, name: &str) -> Option<usize> {
+        self.properties.get(name).copied().or(self.other_properties)
+    }
+
     /// Checks only `type` and the strings of `enum` and `const`.
     fn allows(&self, json: Raw<'_>) -> bool {
         let is_listed = |listed: &BTreeSet<String>| {
@@ -160,22 +209,22 @@ impl Node {
 }
 
 struct Writer<'a> {
-    nodes: &'a [Node],
+    defaults: &'a Defaults,
     filled_bytes: usize,
     out: &'a mut Vec<u8>,
 }
 
-impl<'a> Writer<'a> {
+impl Writer<'_> {
     /// `schemas` are the nodes that describe the value.
     fn value(&mut self, json: Raw<'_>, schemas: Vec<usize>) -> Result<(), FormatError> {
         match json.token() {
             Token::Object => return self.object(json, schemas),
             Token::Array => {
-                let nodes = self.applicable(schemas, json, &BTreeMap::new());
+                let nodes = self.defaults.applicable(schemas, json, &BTreeMap::new());
                 self.out.push(b'[');
                 for (index, item) in json.items().enumerate() {
                     self.out.extend((index > 0).then_some(b','));
-                    let of = |node: &&Node| node.tuple.get(index).copied().or(node.other_items);
+                    let of = |node: &&Node| node.item(index);
                     let schemas = nodes.iter().filter_map(of).collect();
                     self.value(item, schemas).map_err(|error| error.at_index(index))?;
                 }
@@ -187,10 +236,10 @@ impl<'a> Writer<'a> {
     }
 
     fn object(&mut self, json: Raw<'_>, schemas: Vec<usize>) -> Result<(), FormatError> {
-        let (all, given) = (self.nodes, json.members()?);
+        let (all, given) = (&self.defaults.0, json.members()?);
         let mut members: Vec<(&str, _)> = given.iter().map(|(name, it)| (&**name, *it)).collect();
         let by_name: BTreeMap<_, _> = members.iter().copied().collect();
-        let nodes = self.applicable(schemas, json, &by_name);
+        let nodes = self.defaults.applicable(schemas, json, &by_name);
         let mut filled = BTreeSet::new();
         for (name, position) in nodes.iter().copied().flat_map(|node| &node.defaulted) {
             if let Some(default) = all.get(*position).and_then(|node| node.default.as_ref())
@@ -211,7 +260,7 @@ impl<'a> Writer<'a> {
             print::string(name, self.out);
             self.out.push(b':');
             // A default stays as it is. Otherwise one in a recursive schema would grow without end.
-            let of = |node: &&Node| node.properties.get(name).copied().or(node.other_properties);
+            let of = |node: &&Node| node.member(name);
             let schemas = nodes.iter().filter(|_| !filled.contains(name)).filter_map(of).collect();
             self.value(value, schemas).map_err(|error| error.in_field(name))?;
         }
@@ -227,37 +276,5 @@ impl<'a> Writer<'a> {
         Err(FormatError::data(format_args!(
             "the defaults add more than {JSON_SCHEMA_DEFAULTS_BYTES_MAX} bytes to the record"
         )))
-    }
-
-    /// The nodes of `pending`, and those that they apply to the same value.
-    fn applicable(
-        &self,
-        mut pending: Vec<usize>,
-        json: Raw<'_>,
-        members: &BTreeMap<&str, Raw<'_>>,
-    ) -> Vec<&'a Node> {
-        let (all, mut seen, mut found) = (self.nodes, BTreeSet::new(), Vec::new());
-        let member_fits = |node: &Node, name: &str, value: Raw<'_>| {
-            let property = node.properties.get(name).and_then(|position| all.get(*position));
-            property.map_or(!node.is_closed, |property| property.allows(value))
-        };
-        let may_match = |node: &Node| {
-            let has_required = || node.required.iter().all(|it| members.contains_key(it.as_str()));
-            node.allows(json)
-                && (json.token() != Token::Object || has_required())
-                && members.iter().all(|(name, value)| member_fits(node, name, *value))
-        };
-        while let Some(position) = pending.pop() {
-            let Some(node) = all.get(position).filter(|_| seen.insert(position)) else { continue };
-            pending.extend(&node.all);
-            for branches in &node.unions {
-                let mut fitting = branches.iter().filter(|it| all.get(**it).is_some_and(may_match));
-                if let (Some(only), None) = (fitting.next(), fitting.next()) {
-                    pending.push(*only);
-                }
-            }
-            found.push(node);
-        }
-        found
     }
 }

@@ -5,6 +5,7 @@
 
 mod defaults;
 mod derive;
+mod names;
 mod text;
 
 pub(crate) use text::schema_text;
@@ -14,7 +15,7 @@ use crate::json::plan::Dialect;
 use crate::json::raw::Raw;
 use crate::json::scan::{StrictScanner, Token, not_utf8};
 use crate::json::{DecimalFormat, JsonCodec, JsonOptions, Keep, compact, normalize};
-use crate::style::{JsonForm, JsonStyle};
+use crate::style::JsonForm;
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::ParsedSchema;
@@ -70,7 +71,7 @@ impl JsonSchemaCodec {
     pub(crate) fn to_json(
         &self,
         body: &Bytes,
-        _: JsonStyle,
+        _: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         compact(body, out)
@@ -80,13 +81,32 @@ impl JsonSchemaCodec {
     pub(crate) fn from_json(
         &self,
         json: &[u8],
-        style: JsonStyle,
+        form: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         let schema = self.parsed.as_json_schema().ok_or_else(other_format)?;
+        let defaults = self.defaults.get_or_init(|| Defaults::new(schema));
+        let written = Self::write(schema, defaults, json, form, out);
+        match (Raw::parse(json), written) {
+            (Ok(record), Ok(())) => names::check(defaults, record, names::Verdict::Valid),
+            (Ok(record), Err(error)) => {
+                names::check(defaults, record, names::Verdict::Invalid).and(Err(error))
+            }
+            (Err(_), Err(error)) | (Err(error), Ok(())) => Err(error),
+        }
+    }
+
+    /// Appends the record, and validates it.
+    fn write(
+        schema: &JsonSchema,
+        defaults: &Defaults,
+        json: &[u8],
+        form: JsonForm,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         let start = out.len();
         let check = |out: &[u8]| check(schema, out.get(start..).unwrap_or_default());
-        if style.form != JsonForm::Confluent {
+        if form != JsonForm::Confluent {
             return compact(json, out).and_then(|()| check(out));
         }
         // Confluent's validator for the later drafts leaves a record as it is.
@@ -96,7 +116,7 @@ impl JsonSchemaCodec {
         let mut normalized = Vec::new();
         normalize(json, &mut normalized)?;
         let record = Raw::parse(&normalized)?;
-        let is_filled = self.defaults.get_or_init(|| Defaults::new(schema)).fill(record, out)?;
+        let is_filled = defaults.fill(record, out)?;
         match check(out) {
             // A default may break its own schema. A record that is valid without defaults is stored so.
             Err(error) if is_filled => {

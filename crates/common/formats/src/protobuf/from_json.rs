@@ -11,7 +11,7 @@ use super::wire::{
     FIXED32, FIXED64, GROUP_END, GROUP_START, VARINT, put_bytes, put_delimited, put_key, put_number,
 };
 use crate::FormatError;
-use crate::json::raw::{Member, Raw, repeated};
+use crate::json::raw::{Member, Raw, nearest_field, repeated};
 use crate::json::scan::Token;
 use crate::json::{decode_base64, number};
 use headwater_schemas::{constant_number, declared_name};
@@ -85,7 +85,11 @@ impl Field {
         let extension = || kind.get_extension_by_json_name(name).map(|it| Self::extension(&it));
         let renamed = || kind.fields().find(|field| declared_name(field.name()) == name);
         let found = field.map(|field| Self::new(&field)).or_else(extension);
-        found.or_else(|| renamed().map(|field| Self::new(&field))).ok_or_else(|| no_field(name))
+        found.or_else(|| renamed().map(|field| Self::new(&field))).ok_or_else(|| {
+            let fields: Vec<_> = kind.fields().collect();
+            let names = fields.iter().flat_map(|it| [declared_name(it.name()), it.json_name()]);
+            no_field(name).suggest(nearest_field(name, names))
+        })
     }
 
     /// Whether `null` is a value of the field. For other fields it means that they are not set.

@@ -16,7 +16,7 @@ mod to_json;
 mod well_known;
 mod wire;
 
-use crate::style::JsonStyle;
+use crate::style::JsonForm;
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::protobuf::ProtobufSchema;
@@ -133,17 +133,17 @@ impl ProtobufCodec {
     pub fn to_json(
         &self,
         body: &Bytes,
-        style: JsonStyle,
+        form: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        to_json::to_json(&self.descriptor, body, style.form, out)
+        to_json::to_json(&self.descriptor, body, form, out)
     }
 
     #[allow(clippy::wrong_self_convention, reason = "it has the name of the method of `Codec`")]
     pub fn from_json(
         &self,
         json: &[u8],
-        _: JsonStyle,
+        _: JsonForm,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         from_json::from_json(&self.descriptor, json, out)

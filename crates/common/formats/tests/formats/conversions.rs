@@ -5,11 +5,10 @@ use bytes::Bytes;
 use headwater_formats::JsonForm::{Confluent, Readable, Standard};
 use headwater_formats::json::normalize;
 use headwater_formats::limits::JSON_SCHEMA_DEFAULTS_BYTES_MAX;
-use headwater_formats::{Codec, FormatError, JsonForm, JsonStyle, UnknownFields, Value};
+use headwater_formats::{Codec, FormatError, JsonForm, Value};
 use headwater_schemas::{ParsedSchema, SchemaType};
 
 const PRICE: &str = "{'type':'bytes','logicalType':'decimal','precision':4,'scale':2}";
-const PROXY: JsonStyle = JsonStyle { form: Confluent, unknown_fields: UnknownFields::Ignore };
 
 /// In this file single quotes stand for double quotes.
 fn quoted(text: &str) -> String {
@@ -32,12 +31,12 @@ fn record(name: &str, field: &str, kind: &str) -> String {
     format!("{{'type':'record','name':'{name}','fields':[{{'name':'{field}','type':{kind}}}]}}")
 }
 
-fn body(codec: &Codec, style: impl Into<JsonStyle>, json: &str) -> Result<Bytes, FormatError> {
-    written(|out| codec.from_json_with(quoted(json).as_bytes(), style.into(), out))
+fn body(codec: &Codec, form: JsonForm, json: &str) -> Result<Bytes, FormatError> {
+    written(|out| codec.from_json_with(quoted(json).as_bytes(), form, out))
 }
 
 fn shown(codec: &Codec, form: JsonForm, body: &Bytes) -> String {
-    let json = written(|out| codec.to_json_with(body, form.into(), out)).unwrap();
+    let json = written(|out| codec.to_json_with(body, form, out)).unwrap();
     str::from_utf8(&json).unwrap().replace('"', "'")
 }
 
@@ -47,8 +46,8 @@ fn through(codec: &Codec, form: JsonForm, json: &str) -> String {
 }
 
 #[track_caller]
-fn rejects(codec: &Codec, style: impl Into<JsonStyle>, json: &str, reason: &str) {
-    let error = body(codec, style, json).unwrap_err().to_string();
+fn rejects(codec: &Codec, form: JsonForm, json: &str, reason: &str) {
+    let error = body(codec, form, json).unwrap_err().to_string();
     assert!(error.contains(reason), "{json}: {error}");
 }
 
@@ -116,11 +115,11 @@ fn a_decimal_keeps_its_value_and_obeys_its_precision() {
     let (price, optional) = (avro(PRICE), avro(&format!("['null',{PRICE}]")));
     assert_eq!(*body(&optional, Readable, "'12.30'").unwrap(), [2, 4, 0x04, 0xce]);
     for json in ["12.30", r"{'bytes':'\u0004\u00ce'}", r"'\u0004\u00ce'"] {
-        assert_eq!(*body(&optional, PROXY, json).unwrap(), [2, 4, 0x04, 0xce]);
+        assert_eq!(*body(&optional, Confluent, json).unwrap(), [2, 4, 0x04, 0xce]);
     }
-    rejects(&optional, PROXY, "'12.30'", "may be a decimal or its bytes");
-    rejects(&optional, PROXY, "12.301", "beyond scale 2");
-    rejects(&price, PROXY, "'12.30'", "each character counts as a byte");
+    rejects(&optional, Confluent, "'12.30'", "may be a decimal or its bytes");
+    rejects(&optional, Confluent, "12.301", "beyond scale 2");
+    rejects(&price, Confluent, "'12.30'", "each character counts as a byte");
     assert_eq!(through(&avro(&format!("[{PRICE},'string']")), Standard, "'a'"), "{'string':'a'}");
     for (given, expected) in [("-99.99", "'-99.99'"), ("0e9", "'0.00'"), ("1.500", "'1.50'")] {
         assert_eq!(through(&price, Readable, given), expected);
@@ -157,17 +156,36 @@ fn avro_takes_whole_numbers_in_any_spelling_and_rejects_each_loss() {
 }
 
 #[test]
-fn unknown_avro_members_are_ignored_on_request_unless_they_decide_the_branch() {
-    let inner = record("Inner", "n", "'int','default':0");
-    let codec = avro(&record("R", "a", &format!("['null',{inner}]")));
-    for json in ["{'x':1,'a':{'Inner':{'n':1,'y':[]}}}", "{'a':{'n':1,'y':2}}"] {
-        assert_eq!(*body(&codec, PROXY, json).unwrap(), [2, 2]);
-        rejects(&codec, Confluent, json, "no such field");
-    }
-    rejects(&codec, PROXY, "{'a':{'Misspelled':{'n':1}}}", "no such field");
+fn an_unknown_member_is_rejected_with_the_nearest_name() {
+    let inner = record("Inner", "count", "'int','default':0");
+    let optional = avro(&record("R", "a", &format!("['null',{inner}]")));
+    let events = avro(&format!("[{},{inner}]", record("B", "b", "'int'")));
+    let message = proto3("message R { I a = 1; } message I { int32 count = 1; }");
+    let json_schema = |inner: &str| {
+        let a = format!("{{'oneOf':[{{'type':'null'}},{{'type':'object',{inner}}}]}}");
+        codec(SchemaType::Json, &format!("{{'properties':{{'a':{a}}}}}"))
+    };
+    let defaulted = "'properties':{'count':{'type':'integer','default':0}}";
+    let closed = json_schema("'properties':{'count':{}},'additionalProperties':false");
+    let required = json_schema("'properties':{'count':{}},'required':['count']");
+    for form in [Readable, Confluent] {
+        for codec in [&optional, &message, &closed, &required, &json_schema(defaulted)] {
+            rejects(codec, form, "{'a':{'cuont':1}}", "cuont");
+            rejects(codec, form, "{'a':{'cuont':1}}", "; did you mean `count`?");
+            rejects(codec, form, "{'a':{'count':1,'count':2}}", "two different values");
+        }
+        rejects(&optional, form, "{'a':{'Inner':{'count':1,'y':[]}}}", "a.y: the schema has no");
+        rejects(&optional, form, "{'a':{'Misspelled':{'count':1}}}", "no such field");
+        rejects(&events, form, "{'cuont':1}", "cuont: the schema has no such field; did you mean");
 
-    let events = avro(&format!("[{inner},{}]", record("B", "b", "'int'")));
-    let event = body(&events, PROXY, "{'b':1}").unwrap();
+        // An open schema keeps its other members.
+        let extensible = json_schema(&format!("{defaulted},'additionalProperties':true"));
+        assert!(through(&extensible, form, "{'a':{'cuont':1}}").contains("'cuont':1"));
+        let kept = through(&json_schema(defaulted), form, "{'a':{'count':1,'mount':2},'more':3}");
+        assert!(kept.contains("'mount':2") && kept.contains("'more':3"), "{kept}");
+    }
+
+    let event = body(&events, Confluent, "{'b':1}").unwrap();
     assert_eq!(shown(&events, Standard, &event), "{'B':{'b':1}}");
     assert_eq!(shown(&events, Confluent, &event), "{'b':1}");
 }

@@ -57,12 +57,12 @@ impl Random {
 }
 
 fn stored(codec: &Codec, json: &[u8], form: JsonForm) -> Bytes {
-    let body = written(|out| codec.from_json_with(json, form.into(), out));
+    let body = written(|out| codec.from_json_with(json, form, out));
     body.unwrap_or_else(|error| panic!("{form:?} {}: {error}", String::from_utf8_lossy(json)))
 }
 
 fn printed(codec: &Codec, body: &Bytes, form: JsonForm) -> Bytes {
-    written(|out| codec.to_json_with(body, form.into(), out)).unwrap()
+    written(|out| codec.to_json_with(body, form, out)).unwrap()
 }
 
 fn read(json: &[u8]) -> Value {

@@ -13,7 +13,6 @@ use headwater_consumer::{
     CommittedOffset, Consumer, Isolation, OffsetReset, StartAt, TopicPartition,
 };
 use headwater_http::{Operation, Resource};
-use headwater_settings::full_name;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -110,9 +109,12 @@ pub(crate) async fn create(call: Call) -> Outcome {
         call.shared.registry()?;
     }
     let mut own = config.consumer.1.clone().group(group);
-    if let Some(wanted) = settings.text("isolation.level") {
-        check_isolation(&wanted, own.settings.isolation)?;
-    }
+    let isolation = settings.read("isolation.level", |value| match value {
+        "read_committed" => Some(Isolation::ReadCommitted),
+        "read_uncommitted" => Some(Isolation::ReadUncommitted),
+        _ => None,
+    })?;
+    own.settings.isolation = isolation.unwrap_or(own.settings.isolation);
     let commits_by_default = own.settings.auto_commit_ms.take().is_some();
     let reset = settings.read("auto.offset.reset", |value| match value {
         "earliest" | "smallest" => Some(OffsetReset::Earliest),
@@ -120,7 +122,15 @@ pub(crate) async fn create(call: Call) -> Outcome {
         "none" => Some(OffsetReset::None),
         _ => None,
     })?;
-    own.settings.offset_reset = reset.unwrap_or(own.settings.offset_reset);
+    match reset {
+        Some(reset) => own.settings.offset_reset = reset,
+        None if config.has_offset_reset => {}
+        None => {
+            own.settings.offset_reset = OffsetReset::Earliest;
+            own.settings.fails_out_of_range = true;
+        }
+    }
+    own.settings.reads_added_partitions = own.settings.offset_reset == OffsetReset::Latest;
     let commits = settings.parsed("auto.commit.enable")?.or(settings.parsed("enable.auto.commit")?);
     let wait =
         settings.parsed("consumer.request.timeout.ms")?.or(settings.parsed("requestWaitMs")?);
@@ -147,19 +157,6 @@ pub(crate) async fn create(call: Call) -> Outcome {
     let url =
         format!("{}/consumers/{}/instances/{}", call.base_url(), escaped(group), escaped(&name));
     Ok(answer(&json!({ "instance_id": name, "base_uri": url })))
-}
-
-/// The proxy's settings choose the level. A client that needs another one must learn that it does not get it.
-fn check_isolation(wanted: &str, actual: Isolation) -> Outcome<()> {
-    let actual = match actual {
-        Isolation::ReadCommitted => "read_committed",
-        Isolation::ReadUncommitted => "read_uncommitted",
-    };
-    wanted.eq_ignore_ascii_case(actual).then_some(()).ok_or_else(|| {
-        let setting = full_name("rest", "consumer.isolation.level");
-        let fix = format!("To change that, set {setting} on the proxy");
-        Refusal::new(422, format_args!("All instances have the isolation.level {actual}. {fix}"))
-    })
 }
 
 /// Clients give numbers and flags as strings, or as they are.

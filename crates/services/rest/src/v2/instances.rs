@@ -70,7 +70,10 @@ impl Instance {
             // No seek brings lost records back.
             return matches!(error, ConsumerError::Truncated { .. }).then(|| error.into());
         }
-        let text = format_args!("{error}. To go on, set the position of this partition");
+        let text = format_args!(
+            "{error}. To go on, set the position of this partition with POST BASE_URI/positions, \
+             or go to its first record with POST BASE_URI/positions/beginning"
+        );
         let refusal = Refusal::new(code::KAFKA, text);
         self.stopped.insert(partition.clone(), refusal.clone());
         Some(refusal)

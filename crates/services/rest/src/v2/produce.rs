@@ -237,7 +237,7 @@ async fn append(
     let Some((encoder, data)) = encoder.zip(data) else { return Ok(None) };
     let start = bytes.len();
     let _memory = call.reserve_for_data(encoder, data).await?;
-    encoder.append(&call.shared, data, bytes)?;
+    encoder.append(data, bytes)?;
     check_encoded(bytes.len())?;
     call.keep_encoded(data, bytes)?;
     Ok(Some(start..bytes.len()))

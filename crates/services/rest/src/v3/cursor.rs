@@ -10,13 +10,40 @@ use std::fmt;
 
 pub(super) struct Cursor(pub BTreeMap<i32, i64>);
 
+/// The ends of partitions. A consumer of committed records stops at `readable`.
+pub(super) struct Ends {
+    written: BTreeMap<i32, i64>,
+    readable: BTreeMap<i32, i64>,
+}
+
+impl Ends {
+    pub async fn look_up(call: &Call, partitions: &[i32]) -> Outcome<Self> {
+        // In this order, a record that arrives in between does not look like a hidden one.
+        let written = call.offsets(partitions, OffsetSpec::Latest, false).await?;
+        let readable = match call.shared.config.consumer.1.settings.isolation {
+            Isolation::ReadCommitted => call.offsets(partitions, OffsetSpec::Latest, true).await?,
+            Isolation::ReadUncommitted => written.clone(),
+        };
+        Ok(Self { written, readable })
+    }
+
+    /// The offsets from which open transactions hide the records.
+    pub fn open_transactions(&self) -> Cursor {
+        let mut open = self.readable.clone();
+        open.retain(|index, end| self.written.get(index).is_some_and(|written| *end < *written));
+        Cursor(open)
+    }
+}
+
 impl Cursor {
     /// Turns `from` into offsets at once. A client that reconnects before the first record then misses nothing.
-    pub async fn resolve(call: &Call, partitions: &[i32], from: &str) -> Outcome<Self> {
-        let committed =
-            call.shared.config.consumer.1.settings.isolation == Isolation::ReadCommitted;
-        let firsts = call.offsets(partitions, OffsetSpec::Earliest, committed).await?;
-        let mut ends = call.offsets(partitions, OffsetSpec::Latest, committed).await?;
+    pub async fn resolve(call: &Call, ends: Ends, from: &str) -> Outcome<Self> {
+        if from == "latest" {
+            return Ok(Self(ends.readable));
+        }
+        let mut ends = ends.written;
+        let partitions = &Vec::from_iter(ends.keys().copied());
+        let firsts = call.offsets(partitions, OffsetSpec::Earliest, false).await?;
         let first = |index: &i32| firsts.get(index).copied().unwrap_or_default();
         if from == "earliest" {
             return Ok(Self(firsts));
@@ -24,7 +51,7 @@ impl Cursor {
             ends.iter_mut().for_each(|(index, end)| *end = offset.max(first(index)).min(*end));
         } else if let Ok(time) = from.parse::<Timestamp>() {
             let spec = OffsetSpec::Timestamp(time.as_millisecond().max(0));
-            ends.extend(call.offsets(partitions, spec, committed).await?);
+            ends.extend(call.offsets(partitions, spec, false).await?);
         } else if let Some(Self(named)) = Self::parse(from) {
             for (index, end) in &mut ends {
                 // A partition that the cursor lacks was added later.
@@ -37,7 +64,7 @@ impl Cursor {
                 }
                 *end = offset.unwrap_or(first);
             }
-        } else if from != "latest" {
+        } else {
             let message = "from must be earliest, latest, an offset, a time such as \
                            2024-05-01T12:00:00Z, or offsets by partition such as 0:17,1:42";
             return Err(Refusal::new(400, message));

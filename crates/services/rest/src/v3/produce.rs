@@ -262,7 +262,7 @@ impl Half {
             version: given.schema_version,
             text: given.schema,
         };
-        let (topic, part, shared) = (call.name("topic"), self.part, &*call.shared);
+        let (topic, part) = (call.name("topic"), self.part);
         let (choice, current) = match &mut self.last {
             Some(last) if last.0 == choice => last,
             last => {
@@ -275,7 +275,7 @@ impl Half {
         self.bytes.clear();
         if let Some(encoder) = current.as_ref().ok().filter(|_| self.may_be_old) {
             let memory = call.reserve_for_data(encoder, data).await.map_err(|it| it.at(part))?;
-            if encoder.append_exactly(data, &mut self.bytes).is_ok() {
+            if encoder.append(data, &mut self.bytes).is_ok() {
                 call.keep_encoded(data, &mut self.bytes)?;
                 return Ok((Some(Encoded::new(encoder, self.bytes.len())), Some(&self.bytes)));
             }
@@ -286,7 +286,7 @@ impl Half {
         }
         let encoder = current.clone().map_err(|error| error.at(part))?;
         let _memory = call.reserve_for_data(&encoder, data).await.map_err(|it| it.at(part))?;
-        encoder.append(shared, data, &mut self.bytes).map_err(|error| error.at(part))?;
+        encoder.append(data, &mut self.bytes).map_err(|error| error.at(part))?;
         call.keep_encoded(data, &mut self.bytes)?;
         Ok((Some(Encoded::new(&encoder, self.bytes.len())), Some(&self.bytes)))
     }

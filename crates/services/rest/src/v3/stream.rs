@@ -3,7 +3,7 @@
 //! A stream has no group and commits nothing. It skips no record: bytes that do not fit their format come as base64,
 //! and so do those whose schema the caller may not use.
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, Ends};
 use super::time;
 use crate::call::{Call, typed, write};
 use crate::caller::Caller;
@@ -29,6 +29,8 @@ use tokio::time::timeout;
 
 const EVENTS: &str = "text/event-stream";
 const LINES: &str = "application/x-ndjson";
+/// The header with the offsets from which open transactions hide the records.
+const OPEN_TRANSACTIONS: &str = "headwater-open-transactions";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,7 +78,9 @@ pub(crate) async fn records(call: Call) -> Outcome {
         partitions.first().ok_or_else(|| call.no_partition(index))?;
     }
     let from = call.header("last-event-id").filter(|id| !id.is_empty()).or(wishes.from.as_deref());
-    let cursor = Cursor::resolve(&call, &partitions, from.unwrap_or("earliest")).await?;
+    let ends = Ends::look_up(&call, &partitions).await?;
+    let open = ends.open_transactions();
+    let cursor = Cursor::resolve(&call, ends, from.unwrap_or("earliest")).await?;
 
     let (security, mut config) = shared.config.consumer.clone();
     (config.settings.group, config.settings.offset_reset) = (None, OffsetReset::None);
@@ -104,7 +108,8 @@ pub(crate) async fn records(call: Call) -> Outcome {
         pieces.poll_recv(context)
     }));
     let answer = typed(if has_events { EVENTS } else { LINES }, body);
-    Ok(([(header::CACHE_CONTROL, "no-store")], answer).into_response())
+    let open = (!open.0.is_empty()).then(|| [(OPEN_TRANSACTIONS, open.to_string())]);
+    Ok(([(header::CACHE_CONTROL, "no-store")], open, answer).into_response())
 }
 
 impl Stream {

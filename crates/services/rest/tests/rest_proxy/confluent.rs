@@ -99,16 +99,29 @@ async fn values_with_schemas_have_confluents_json() {
 }
 
 #[tokio::test]
-async fn a_member_that_an_avro_record_lacks_is_counted_or_rejected() {
-    let (schema, value) = (avro_record("A", &[("a", json!("int"))]), json!({"a": 1, "b": 2}));
-    let site = Site::start(&[]).await;
-    assert_eq!(round_trip(&site, "more", "avro", &schema, value.clone()).await, json!({"a": 1}));
-    let (_, page) = site.send("GET", "/metrics", &[], "").await;
-    assert!(page.contains("\nheadwater_rest_values_with_unknown_fields_total 1\n"), "{page}");
-
-    let strict = site.sibling(&[("avro.unknown.fields", "reject")]).await;
+async fn a_member_that_an_avro_record_lacks_is_rejected() {
+    let schema = avro_record("A", &[("id", json!("int")), ("discount", json!("int"))]);
+    let (site, value) = (Site::start(&[]).await, json!({"id": 1, "discount": 0, "discont": 30}));
     let body = json!({"value_schema": schema, "records": [{"value": value}]});
-    assert_eq!(code(strict.produce("/topics/more", "avro", body).await), 400);
+    let (status, of_v2) = site.produce("/topics/t", "avro", body).await;
+    let body = json!({"value": {"type": "AVRO", "schema": schema, "data": value}});
+    let of_v3 = site.lines("POST", "~/topics/t/records", &body.to_string()).await.remove(0);
+    assert_eq!((status, &of_v3["error_code"]), (400, &json!(400)));
+    for answer in [of_v2, of_v3] {
+        let words = "discont: the schema has no such field; did you mean `discount`?";
+        assert!(answer["message"].as_str().unwrap().contains(words), "{answer}");
+    }
+    let twice = r#"{"records": [{"value": 1, "value": 2}]}"#;
+    for body in [r#"{"records": [{"vaule": 1}]}"#, twice] {
+        assert_eq!(site.produce("/topics/t", "json", body).await.0, 422, "{body}");
+    }
+    assert!(site.lines("GET", "~/topics/t/records", "").await.is_empty());
+
+    let starts = |value| {
+        headwater_rest::RestConfig::from_properties(properties(&[("avro.unknown.fields", value)]))
+    };
+    assert!(starts("reject").is_ok());
+    assert!(starts("ignore").unwrap_err().to_string().contains("remove the setting"));
 }
 
 /// The partitions are those that the proxy of 0.1.4 chose for the same requests with `api.compatibility=0.1.1`.
@@ -155,7 +168,7 @@ async fn an_unknown_member_is_an_error_if_it_asks_for_another_result() {
         ("POST", "~/topics", json!({"topic_name": "n", "configs": misspelt})),
         ("PATCH", "~/topics/t", json!({"partitions_count": 3, "validate_only": true})),
         ("POST", "~/topics/t/configs:alter", json!({"data": [], "validateOnly": true})),
-        ("POST", "/consumers/g", json!({"isolation.level": "read_committed"})),
+        ("POST", "/consumers/g", json!({"isolation_level": "read_committed"})),
         ("POST", "/consumers/g", json!({"auto_offset_reset": "earliest"})),
     ] {
         assert_eq!(site.refused(method, path, body.clone()).await, 422, "{body}");

@@ -7,6 +7,7 @@ mod confluent;
 mod consumers;
 mod permissions;
 mod produce;
+mod reading;
 mod registry;
 mod schemas;
 mod secured;

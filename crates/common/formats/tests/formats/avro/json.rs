@@ -86,7 +86,7 @@ fn a_refusal_names_the_field() {
     let codec = codec(&record("R", &format!(r#"{{"name":"items","type":{items}}}"#)));
     for (item, reason) in [
         ("{}", ".n: the field is missing, and it has no default"),
-        (r#"{"n":1,"x":2}"#, ".x: the schema has no such field"),
+        (r#"{"n":1,"x":2}"#, ".x: the schema has no such field; did you mean `n`?"),
         (r#"{"n":"1"}"#, ".n: expected int, found string"),
         (r#"{"n":2147483648}"#, ".n: expected int, found number"),
         (r#"{"n":1,"m":0.001}"#, ".m: the decimal has digits beyond scale 2"),

@@ -28,7 +28,9 @@ const RECORD_BYTES_MAX: usize = 16 << 20;
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(40);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
 
+// A misspelt `value` must not become a tombstone, so other fields are errors.
 #[derive(Deserialize, TS)]
+#[serde(deny_unknown_fields)]
 pub(super) struct NewRecord {
     topic: String,
     /// Without it the key chooses.
