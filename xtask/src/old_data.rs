@@ -47,6 +47,8 @@ const FIRST_PORT: u16 = 24_692;
 /// Rounds of writing. Each makes a segment of every partition that it writes to.
 const ROUNDS: usize = 4;
 
+const UNCOMMITTED: &str = "-X isolation.level=read_uncommitted";
+
 /// How long the cluster may take for a step.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -176,7 +178,8 @@ fn write(broker: &Path, cli: &Path, cleanly: bool, to: &Path) -> Result<Value> {
         let answer = cli.say(&format!("{question} -o json"), "")?;
         answers.insert(question.to_owned(), serde_json::from_str(&answer)?);
     }
-    for topic in ["orders", "accounts", "payments --read-committed", "payments"] {
+    let all = format!("payments {UNCOMMITTED}");
+    for topic in ["orders", "accounts", "payments --read-committed", &all] {
         let question = format!("consume {topic} -e");
         let lines = cli.say(&format!("{question} -o json"), "")?;
         let records: Vec<Value> =
@@ -233,7 +236,9 @@ impl Cli<'_> {
     fn leave_open(&self, id: &str, value: &str) -> Result<()> {
         let mut producer = self
             .start(&format!("produce payments --transactional-id {id}"), &format!("{value}\n"))?;
-        self.wait_for("consume payments -e", |records| records.contains(value))?;
+        self.wait_for(&format!("consume payments -e {UNCOMMITTED}"), |records| {
+            records.contains(value)
+        })?;
         producer.kill()?;
         producer.wait()?;
         Ok(())

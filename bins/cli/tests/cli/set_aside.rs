@@ -181,7 +181,9 @@ fn each_kind_in_a_log_directory_is_listed_and_read_with_and_without_a_broker() {
     assert_eq!(Value::from_iter(items.iter().map(summary)), expected);
     assert_eq!(items[3]["expires_ms"], LATER_MS + 7 * 24 * 3_600_000);
     assert_eq!(cli.ok("set-aside list --topic t").lines().count(), 2);
-    assert_eq!(cli.records(&items[4], ""), "0=aborted,1=committed,4=open,5=plain,");
+    let all = cli.records(&items[4], " --isolation-level read_uncommitted");
+    assert_eq!(all, "0=aborted,1=committed,4=open,5=plain,");
+    assert_eq!(cli.records(&items[4], ""), "1=committed,5=plain,");
     assert_eq!(cli.records(&items[4], " --read-committed"), "1=committed,5=plain,");
     let check = |cli: &Cli| {
         assert_eq!(

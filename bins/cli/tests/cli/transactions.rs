@@ -33,7 +33,7 @@ fn report(broker: &TestBroker, line: &str, code: i32) -> Value {
 /// The committed values of `t`. A new producer first waits for the markers of `id`.
 fn committed(broker: &TestBroker, id: &str) -> String {
     assert_eq!(run(broker, &format!("produce t --transactional-id {id}"), "").0, 0);
-    run(broker, "consume t --until-end --read-committed", "").1
+    run(broker, "consume t --until-end", "").1
 }
 
 #[test]
@@ -70,13 +70,46 @@ fn the_last_records_are_counted_without_markers() {
     });
     assert_eq!(committed(&broker, "a"), "1\n2\n3\n");
     for (from, last) in [
-        ("-1", "aborted\n"),
+        ("-1", "3\n"),
+        ("-1 --isolation-level read_uncommitted", "aborted\n"),
         ("-1 --read-committed", "3\n"),
         ("-2 --read-committed", "2\n3\n"),
-        ("-5", "1\n2\n3\naborted\n"),
+        ("-5 -X isolation.level=read_uncommitted", "1\n2\n3\naborted\n"),
     ] {
         assert_eq!(run(&broker, &format!("consume t -e --from {from}"), "").1, last, "{from}");
     }
+}
+
+#[test]
+fn the_end_is_at_an_open_transaction_and_the_command_says_so() {
+    let broker = TestBroker::start_with([("transaction.partition.verification.enable", "false")]);
+    run(&broker, "produce t", "before\n");
+    assert_eq!(run(&broker, "consume t -e", ""), (0, "before\n".to_owned(), String::new()));
+    hang(&broker, 777);
+    run(&broker, "produce t", "after\n");
+    for line in ["consume t -e", "consume t -e -g g", "consume t -e --from -1"] {
+        let (code, output, errors) = run(&broker, line, "");
+        assert_eq!((code, &*output), (0, "before\n"), "{line}: {errors}");
+        assert!(
+            errors.contains("t-0: an open transaction hides the records from offset 1"),
+            "{errors}"
+        );
+    }
+    let all = run(&broker, "consume t -e --isolation-level read_uncommitted", "");
+    assert_eq!(all, (0, "before\nhangs\nafter\n".to_owned(), String::new()));
+    assert_eq!(run(&broker, "consume t -e -X isolation.level=committed", "").0, 2);
+}
+
+#[test]
+fn a_group_stops_at_an_expired_offset_unless_it_has_a_start() {
+    let broker = TestBroker::start();
+    run(&broker, "produce t", "read\nlost\n");
+    assert_eq!(run(&broker, "consume t -g g -n 1", "").1, "read\n");
+    assert_eq!(run(&broker, "topic delete-records t --execute", "").0, 0);
+    run(&broker, "produce t", "kept\n");
+    let (code, output, errors) = run(&broker, "consume t -g g -e", "");
+    assert!(code == 1 && output.is_empty() && errors.contains("--from beginning"), "{errors}");
+    assert_eq!(run(&broker, "consume t -g g -e --from beginning", "").1, "kept\n");
 }
 
 #[test]

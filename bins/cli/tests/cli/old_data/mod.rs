@@ -59,8 +59,11 @@ fn stored(answer: &Value) -> Value {
 
 /// What the command line answers now to a question that the old one was asked.
 fn ask(bootstrap: &str, question: &str) -> Value {
+    // The command lines up to 0.1.4 printed uncommitted records by default.
+    let wants_all = question.starts_with("consume payments -e");
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(question.split(' '))
+        .args(wants_all.then_some("--isolation-level=read_uncommitted"))
         .args(["-o", "json"])
         .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
         .finish();

@@ -64,7 +64,8 @@ pub fn upgraded_owner(directory: &Path, bucket: &Path) -> Node {
 /// Reads the old objects, and adds a segment to their manifest.
 fn read_and_upload(mut node: Node) {
     node.expect_records("clicks", WRITTEN);
-    assert_eq!(node.printed("consume clicks -e --from @2020-01-01T00:00"), "a\nb\naborted\nc\n");
+    let all = "consume clicks -e --from @2020-01-01T00:00 -X isolation.level=read_uncommitted";
+    assert_eq!(node.printed(all), "a\nb\naborted\nc\n");
     node.produce("clicks", "d\n");
     expect_local_start(&node, 6);
     node.restart();

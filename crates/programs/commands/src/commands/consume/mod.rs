@@ -10,6 +10,7 @@ mod start;
 
 use crate::client_settings::ClientSettings;
 use crate::connect::with_client;
+use crate::consuming::IsolationOption;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::{consuming, outages};
@@ -54,15 +55,9 @@ pub struct Consume {
 
     /// Where to begin: beginning, end, an OFFSET, -COUNT for the last ones of each partition, or @TIME as
     /// @2026-02-28T12:30:00 (UTC), @-1h for an hour ago, or in milliseconds since 1970. With --group it
-    /// counts where nothing is committed
-    #[arg(
-        long,
-        visible_alias = "offset",
-        value_name = "PLACE",
-        default_value = "beginning",
-        allow_hyphen_values = true
-    )]
-    from: From,
+    /// counts where nothing is committed, or the offset is outside of the log [default: beginning]
+    #[arg(long, visible_alias = "offset", value_name = "PLACE", allow_hyphen_values = true)]
+    from: Option<From>,
 
     /// Stop at what is the end when the command starts; with --group, of the partitions that the group
     /// gives to this member
@@ -77,17 +72,15 @@ pub struct Consume {
     #[arg(long, short, value_name = "ID")]
     group: Option<String>,
 
-    /// Leave out records of transactions that are open or were aborted
-    #[arg(long)]
-    read_committed: bool,
+    #[command(flatten)]
+    isolation: IsolationOption,
 
     #[command(flatten)]
     pub printing: OutputOptions,
 }
 
 impl Consume {
-    pub fn run(mut self, global: &Global) -> Result<(), Failures> {
-        self.read_committed |= global.client.get("isolation.level") == Some("read_committed");
+    pub fn run(self, global: &Global) -> Result<(), Failures> {
         let settings = self.settings(&global.client)?;
         let writer = self.printing.writer(global)?;
         with_client(global, |client| self.consume(client, settings, writer))
@@ -107,10 +100,17 @@ impl Consume {
                 Vec::new()
             }
         };
-        let ends = match self.until_end || self.group.is_none() && self.from.needs_ends() {
-            true => look_up(&client, &partitions, OffsetSpec::Latest, self.isolation()).await?,
+        // This comes first, so that a record that arrives meanwhile does not look like a hidden one.
+        let all = Isolation::ReadUncommitted;
+        let log_ends = match self.until_end && settings.isolation != all {
+            true => look_up(&client, &partitions, OffsetSpec::Latest, all).await?,
             false => BTreeMap::new(),
         };
+        let ends = match self.until_end || self.group.is_none() && self.start().needs_ends() {
+            true => look_up(&client, &partitions, OffsetSpec::Latest, settings.isolation).await?,
+            false => BTreeMap::new(),
+        };
+        tell_of_open_transactions(&ends, &log_ends);
         let places = match self.group {
             Some(_) => Vec::new(),
             None => self.places(&client, &settings, partitions, &ends).await?,
@@ -148,14 +148,14 @@ impl Consume {
         ends: &BTreeMap<TopicPartition, i64>,
     ) -> Result<Vec<(TopicPartition, StartAt)>, Failures> {
         let all = Isolation::ReadUncommitted;
-        let begins = match self.from.needs_ends() {
+        let begins = match self.start().needs_ends() {
             true if self.is_local(client, &partitions).await => BTreeMap::new(),
             true => look_up(client, &partitions, OffsetSpec::Earliest, all).await?,
             false => BTreeMap::new(),
         };
         // Reading may begin behind a transaction that is open.
-        let log_ends = match self.from {
-            From::Offset(_) if self.read_committed => {
+        let log_ends = match self.start() {
+            From::Offset(_) if settings.isolation != all => {
                 &look_up(client, &partitions, OffsetSpec::Latest, all).await?
             }
             _ => ends,
@@ -165,8 +165,10 @@ impl Consume {
             let log = offset(&begins)..offset(log_ends);
             (at, log)
         });
-        let From::Last(count) = self.from else {
-            return Ok(logs.map(|(at, log)| (at, self.from.place(log.start, log.end))).collect());
+        let From::Last(count) = self.start() else {
+            return Ok(logs
+                .map(|(at, log)| (at, self.start().place(log.start, log.end)))
+                .collect());
         };
         tokio::select! {
             starts = last::starts(client, settings, logs, count) => Ok(starts?),
@@ -177,7 +179,7 @@ impl Consume {
     /// Whether reading begins at an offset on the brokers' disks. The first offset is not needed then, and a tiered
     /// partition may not know it while its store is down.
     async fn is_local(&self, client: &Client, partitions: &[TopicPartition]) -> bool {
-        let From::Offset(offset) = self.from else { return false };
+        let From::Offset(offset) = self.start() else { return false };
         let starts =
             look_up(client, partitions, OffsetSpec::EarliestLocal, Isolation::ReadUncommitted);
         starts.await.is_ok_and(|starts| starts.values().all(|start| *start <= offset))
@@ -198,7 +200,7 @@ impl Consume {
         let mut text = Vec::new();
         while left > 0 {
             let batch = tokio::select! {
-                batch = self.next_batch(consumer, ends) => batch?,
+                batch = self.next_batch(consumer, ends) => batch.map_err(failure)?,
                 () = signals.next() => {
                     return self.hand_over(&printer).await.or_else(|gone| printer.end(gone, signals));
                 }
@@ -322,19 +324,21 @@ impl Consume {
         let config = ConsumerConfig::from_properties(file.of_consumer().chain(group));
         let mut settings = Settings {
             offset_reset: OffsetReset::Earliest,
-            isolation: self.isolation(),
+            isolation: self.isolation.or_setting(file)?,
             ..config.map_err(Failure::usage)?.settings
         };
         if self.group.is_some() {
-            settings.offset_reset = self.from.reset().ok_or_else(|| {
+            settings.offset_reset = self.start().reset().ok_or_else(|| {
                 Failure::usage("--from: with --group, only beginning and end make sense")
             })?;
+            settings.fails_out_of_range = self.from.is_none();
+            settings.reads_added_partitions = settings.offset_reset == OffsetReset::Latest;
         }
         Ok(settings)
     }
 
-    fn isolation(&self) -> Isolation {
-        if self.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+    fn start(&self) -> From {
+        self.from.unwrap_or(From::Beginning)
     }
 
     /// Says which topics do not exist. A group waits for them, and a person who has mistyped a name would wait
@@ -377,6 +381,31 @@ impl Consume {
         }
         Failures::check(failures)?;
         Ok(partitions)
+    }
+}
+
+/// Only a group without `--from` gets an error for an offset outside of the log.
+fn failure(error: ConsumerError) -> Failure {
+    match error {
+        ConsumerError::OffsetOutOfRange { .. } => Failure::from(error).with_remedy(
+            "records that the group has not read may be gone; add `--from beginning` to go on at the first record",
+        ),
+        error => error.into(),
+    }
+}
+
+/// Names the partitions in which `--until-end` stops before the end of the log.
+fn tell_of_open_transactions(
+    ends: &BTreeMap<TopicPartition, i64>,
+    log_ends: &BTreeMap<TopicPartition, i64>,
+) {
+    for (partition, end) in ends {
+        if log_ends.get(partition).is_some_and(|log_end| end < log_end) {
+            outages::tell(&format!(
+                "{partition}: an open transaction hides the records from offset {end} on; \
+                 `--isolation-level read_uncommitted` prints them"
+            ));
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::client_settings::ClientSettings;
 use crate::connect::with_client;
 use crate::consuming;
+use crate::consuming::IsolationOption;
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Global};
 use crate::output::{Table, print};
@@ -36,6 +37,9 @@ pub struct Consume {
     /// Read as a member of this group, from its committed offsets on
     #[arg(long, short, value_name = "ID")]
     group: Option<String>,
+
+    #[command(flatten)]
+    isolation: IsolationOption,
 }
 
 #[derive(Debug, Serialize)]
@@ -58,11 +62,11 @@ impl Consume {
     }
 
     fn settings(&self, file: &ClientSettings) -> Result<Settings, Failure> {
-        let isolation = file.get("isolation.level").map(|level| ("isolation.level", level));
+        let isolation = self.isolation.or_setting(file)?;
         let group = self.group.as_deref().map(|group| ("group.id", group));
-        let properties = file.of_consumer().chain(isolation).chain(group);
+        let properties = file.of_consumer().chain(group);
         let config = ConsumerConfig::from_properties(properties).map_err(Failure::usage)?;
-        Ok(Settings { offset_reset: OffsetReset::Earliest, ..config.settings })
+        Ok(Settings { offset_reset: OffsetReset::Earliest, isolation, ..config.settings })
     }
 
     async fn measure(
@@ -153,16 +157,19 @@ mod tests {
     #[test]
     fn the_settings_of_the_file_count() {
         let text = "group.protocol=classic\nfetch.min.bytes=7\nmax.poll.interval.ms=9000\n\
-                    isolation.level=read_committed\ngroup.id=other\nauto.offset.reset=latest\n";
+                    isolation.level=read_uncommitted\ngroup.id=other\nauto.offset.reset=latest\n";
         let consume = Consume {
             topic: "t".to_owned(),
             count: 1,
             patience: Duration::ZERO,
             group: Some("g".to_owned()),
+            isolation: IsolationOption::default(),
         };
         let settings = consume.settings(&ClientSettings::parse(text).unwrap()).unwrap();
         assert_eq!((settings.fetch_min_bytes, settings.poll_interval_max_ms), (7, 9_000));
-        assert_eq!(settings.isolation, Isolation::ReadCommitted);
+        assert_eq!(settings.isolation, Isolation::ReadUncommitted);
+        let default = consume.settings(&ClientSettings::default()).unwrap();
+        assert_eq!(default.isolation, Isolation::ReadCommitted);
         assert_eq!(settings.offset_reset, OffsetReset::Earliest);
         let group = settings.group.unwrap();
         assert_eq!((group.id.as_str(), group.protocol), ("g", GroupProtocol::Classic));

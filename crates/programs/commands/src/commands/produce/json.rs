@@ -41,6 +41,11 @@ pub fn parse(line: &[u8], writers: &Writers) -> Result<Parsed, String> {
             ),
         });
     }
+    for field in FIELDS {
+        if fields.iter().filter(|(name, _)| name == field).count() > 1 {
+            return Err(format!("the line has {field:?} twice"));
+        }
+    }
     let mut parsed = Parsed::default();
     let is_copy = fields.iter().any(|(name, _)| name == "offset");
     for (name, value) in fields {
@@ -205,6 +210,7 @@ mod tests {
         let error = |line: &str| parse(line.as_bytes()).unwrap_err();
         assert!(error("[]").contains("expected a JSON object"), "{}", error("[]"));
         assert_eq!(error(r#"{"vlaue":"x"}"#), r#""vlaue" has no meaning; did you mean "value"?"#);
+        assert_eq!(error(r#"{"value":"x","value":null}"#), r#"the line has "value" twice"#);
         assert!(error(r#"{"key":{"hex":"0"}}"#).contains("pairs of digits"));
         assert!(error(r#"{"headers":"x"}"#).contains("NAME"));
         assert!(error(r#"{"partition":-1}"#).contains("from 0 on"));

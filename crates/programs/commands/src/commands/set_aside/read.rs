@@ -4,6 +4,7 @@ use super::Offline;
 use super::sources::{Found, Sources};
 use super::transactions::Outcomes;
 use crate::commands::consume::output::{OutputOptions, RecordWriter};
+use crate::consuming::IsolationOption;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::outages::tell;
@@ -13,7 +14,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use headwater_client::AdminClient;
 use headwater_consumer::internal::core::Fetched;
-use headwater_consumer::{Consumer, Record, Settings, StartAt, TopicPartition};
+use headwater_consumer::{Consumer, Isolation, Record, Settings, StartAt, TopicPartition};
 use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::messages::set_aside::SetAsideResponse;
 use headwater_protocol::records::{BatchError, MAGIC, ReceivedBatch, ReceivedBatches};
@@ -35,12 +36,11 @@ pub struct Read {
     #[arg(long, short = 'n', value_name = "COUNT")]
     count: Option<u64>,
 
-    /// Leave out records of transactions that were aborted, or that have no commit among these records
-    #[arg(long)]
-    read_committed: bool,
+    #[command(flatten)]
+    isolation: IsolationOption,
 
     /// Write the stored bytes instead of records, also damaged ones
-    #[arg(long, conflicts_with_all = ["count", "read_committed", "format", "schemas", "registry"])]
+    #[arg(long, conflicts_with_all = ["count", "isolation_level", "read_committed", "format", "schemas", "registry"])]
     raw: bool,
 
     #[command(flatten)]
@@ -54,7 +54,13 @@ impl Read {
     pub(super) async fn run(&self, sources: &Sources, global: &Global) -> Result<(), Failures> {
         let writer = self.printing.writer(global)?;
         writer.check_registry().await?;
-        let mut output = Output { writer, left: self.count.unwrap_or(u64::MAX), has_hinted: false };
+        let mut output = Output {
+            writer,
+            is_committed_only: self.isolation.or_setting(&global.client)?
+                == Isolation::ReadCommitted,
+            left: self.count.unwrap_or(u64::MAX),
+            has_hinted: false,
+        };
         if let Sources::Cluster(admin) = sources
             && self.id.starts_with(SAVED_PREFIX)
         {
@@ -93,14 +99,14 @@ impl Read {
         while output.left > 0
             && let Some(batch) = batches.next_batch().await?
         {
-            let is_committed =
-                |it: &&Record| it.header(TRANSACTION_HEADER).is_none_or(|it| it == b"committed");
-            if !self.read_committed && !batch.iter().all(|record| is_committed(&record)) {
+            let wants_all = !output.is_committed_only;
+            let is_wanted = |it: &&Record| {
+                wants_all || it.header(TRANSACTION_HEADER).is_none_or(|it| it == b"committed")
+            };
+            if !batch.iter().all(|record| is_wanted(&record)) {
                 output.hint_at_transactions();
             }
-            output
-                .print(batch.iter().filter(|it| !self.read_committed || is_committed(it)))
-                .await?;
+            output.print(batch.iter().filter(is_wanted)).await?;
         }
         Ok(())
     }
@@ -111,10 +117,8 @@ impl Read {
         output: &mut Output,
     ) -> Result<(), Failures> {
         let (sources, found) = (pages.sources, pages.found);
-        let outcomes = match self.read_committed {
-            true => Some(outcomes(Pages::new(sources, found, false)).await?),
-            false => None,
-        };
+        // The search reads all pages, so it waits for the first batch of a transaction.
+        let mut known: Option<Outcomes> = None;
         let partition = found.1.ranges.first().map_or(0, |range| range.partition);
         let source = TopicPartition::new(&*found.1.topic, partition);
         let mut skipped_bytes = 0;
@@ -124,10 +128,19 @@ impl Read {
             skipped_bytes += page.skipped_bytes;
             for batch in batches(page.data) {
                 let header = (batch.magic() == MAGIC).then(|| batch.header().ok()).flatten();
-                match (header.filter(|it| it.attributes.is_transactional()), &outcomes) {
-                    (Some(header), Some(outcomes)) if !outcomes.is_committed(&header) => continue,
-                    (Some(_), None) => output.hint_at_transactions(),
-                    _ => {}
+                if let Some(header) = header
+                    && output.is_committed_only
+                    && header.attributes.is_transactional()
+                    && !header.attributes.is_control()
+                {
+                    let known = match &mut known {
+                        Some(known) => known,
+                        none => none.insert(outcomes(Pages::new(sources, found, false)).await?),
+                    };
+                    if !known.is_committed(&header) {
+                        output.hint_at_transactions();
+                        continue;
+                    }
                 }
                 let bytes = i64::try_from(batch.size_bytes()).unwrap_or(0);
                 if output.print_batch(&source, batch).await?.is_err() {
@@ -182,6 +195,7 @@ impl<'a> Pages<'a> {
 
 struct Output {
     writer: RecordWriter,
+    is_committed_only: bool,
     /// The records that `--count` still allows.
     left: u64,
     has_hinted: bool,
@@ -221,7 +235,8 @@ impl Output {
     fn hint_at_transactions(&mut self) {
         if !std::mem::replace(&mut self.has_hinted, true) {
             tell(
-                "hint: some records belong to transactions; --read-committed prints only committed ones",
+                "records of transactions that were aborted, or have no commit here, are left out; \
+                 `--isolation-level read_uncommitted` prints them",
             );
         }
     }
