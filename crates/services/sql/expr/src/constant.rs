@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
-use headwater_sql_syntax::{Column, Expr, SqlError, SqlType};
+use headwater_sql_syntax::{Column, Expr, SqlError, SqlType, nearest};
 
 use crate::bind::{comparison_type, keys_at};
 use crate::types::{field, is_time, rank};
@@ -21,7 +21,7 @@ fn evaluate(expr: &Expr, functions: &Functions) -> Result<Option<(Value, SqlType
 /// The value of an expression without columns, converted to a column's type.
 ///
 /// A number widens. Text becomes a time, a date, a timestamp, or bytes from Base64. A field that a
-/// struct lacks is NULL. A field that the type lacks is ignored, as in ksqlDB.
+/// struct lacks is NULL.
 ///
 /// # Errors
 /// The expression fails, or its value does not fit the type without loss.
@@ -47,7 +47,15 @@ fn assign(value: &Value, from: &SqlType, to: &SqlType) -> Result<Value, EvalErro
             let mut fields = vec![Value::Null; to.len()];
             for ((name, from), value) in from.iter().zip(values) {
                 let found = field(to, name).and_then(|(at, to)| Some((fields.get_mut(at)?, to)));
-                let Some((slot, to)) = found else { continue };
+                let Some((slot, to)) = found else {
+                    let near = nearest(name, to.iter().map(|(name, _)| name));
+                    let hint = near.map(|near| format!("; the nearest name is {near}"));
+                    return Err(format!(
+                        "the type has no field {name}{}",
+                        hint.unwrap_or_default()
+                    )
+                    .into());
+                };
                 *slot = assign(value, from, to)?;
             }
             Value::Struct(fields)

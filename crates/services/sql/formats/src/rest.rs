@@ -41,7 +41,7 @@ impl ObjectReader {
     ///
     /// # Errors
     ///
-    /// The text is not an object, all names are unknown, or a value does not fit its column.
+    /// The text is not an object, a name is unknown or repeated, or a value does not fit its column.
     pub fn read(&self, json: &Bytes) -> Result<Vec<Value>, Error> {
         let mut row = Vec::new();
         if self.0.read(json, &mut row)?.is_none() {

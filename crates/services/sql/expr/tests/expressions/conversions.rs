@@ -70,7 +70,7 @@ fn an_inserted_value_must_fit_its_column() {
          'aGk=' INTO BYTES ==> BYTES aGk=
          MAP('a' := ARRAY['12:30']) INTO MAP<STRING, ARRAY<TIME>> ==> MAP<STRING, ARRAY<TIME>> {a=[12:30:00]}
          STRUCT(b := 1) INTO STRUCT<A INT, B DOUBLE> ==> STRUCT<`A` INTEGER, `B` DOUBLE> Struct{B=1.0}
-         STRUCT(c := 1, a := 2) INTO STRUCT<A INT> ==> STRUCT<`A` INTEGER> Struct{A=2}
+         STRUCT(cuont := 1, a := 2) INTO STRUCT<A INT, COUNT INT> ==> refused: no field CUONT; the nearest name is COUNT
          1.25 INTO DECIMAL(3, 1) ==> refused: decimal places
          100 INTO DECIMAL(3, 1) ==> refused: too large
          5000000000 INTO INT ==> refused: its type is BIGINT

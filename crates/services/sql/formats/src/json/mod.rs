@@ -25,7 +25,6 @@ pub(crate) enum Dialect {
     /// A record. Times are numbers, and may also be read from text. The reader skips unknown names and cuts the fraction off an
     /// integer.
     Record,
-    /// The REST API. Times are text. Names may be quoted. The reader refuses such fractions, and
-    /// a row that has only unknown names.
+    /// The REST API. Times are text. Names may be quoted. The reader refuses such fractions, unknown names and repeated ones.
     Rest,
 }

@@ -278,10 +278,11 @@ impl Fields {
     }
 
     #[cold]
-    fn unknown(&self, key: &str) -> FormatError {
+    fn unknown(&self, key: &str, depth: usize) -> FormatError {
         let near = nearest(key, self.list.iter().map(|(name, _)| name));
         let hint = near.map(|name| format!("; the nearest name is {name}")).unwrap_or_default();
-        FormatError::data(format_args!("there is no column {key:.100}{hint}"))
+        let kind = if depth == 0 { "column" } else { "field" };
+        FormatError::data(format_args!("there is no {kind} {key:.100}{hint}"))
     }
 }
 
@@ -313,7 +314,7 @@ impl<'a> Reading<'a> {
     /// Reads an object, and appends one value for each field.
     fn fields(&mut self, fields: &Fields, values: &mut Vec<Value>, depth: usize) -> Outcome {
         self.take_slots(fields.list.len())?;
-        let (start, mut likely, mut unknown) = (values.len(), 0, None);
+        let (start, mut likely) = (values.len(), 0);
         values.resize_with(start + fields.list.len(), Value::default);
         let (object, mut known) = (self.scanner.clone(), Vec::new());
         // The fields that got null under their exact name. A bit that two fields share only costs a second scan.
@@ -323,9 +324,13 @@ impl<'a> Reading<'a> {
         while more {
             let key = self.scanner.key()?;
             let mut found = fields.find(&key, likely);
-            if found.is_none() && self.dialect == Dialect::Rest {
-                found = fields.find_quoted(&key);
-                unknown.get_or_insert_with(|| key.clone());
+            if self.dialect == Dialect::Rest {
+                let at = found.or_else(|| fields.find_quoted(&key));
+                let at = at.ok_or_else(|| fields.unknown(&key, depth))?;
+                if values.get(start + at).is_some_and(|earlier| !earlier.is_null()) {
+                    return Err(FormatError::data("it is given twice").in_field(fields.name(at)));
+                }
+                found = Some(at);
             }
             fields.note(found, &mut self.presence);
             match found.and_then(|at| Some((at, fields.list.get(at)?, values.get_mut(start + at)?)))
@@ -334,6 +339,7 @@ impl<'a> Reading<'a> {
                 Some((at, (name, node), slot))
                     if (slot.is_null() && (exact_nulls & bit(at)) == 0)
                         || *name == key
+                        || self.dialect == Dialect::Rest
                         || !fields.has_exact_key(at, &object, depth, &mut known)? =>
                 {
                     *slot = self.value(node, depth + 1).map_err(|error| error.in_field(name))?;
@@ -346,11 +352,7 @@ impl<'a> Reading<'a> {
             }
             more = self.scanner.more(b'}')?;
         }
-        match unknown {
-            // No member has filled a column, so the row is a mistake.
-            Some(key) if depth == 0 && likely == 0 => Err(fields.unknown(&key)),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     #[inline]
@@ -396,10 +398,14 @@ impl<'a> Reading<'a> {
             read.map_err(|error| error.at_index(index))?;
             more = self.scanner.more(close)?;
         }
-        Ok(match node {
-            Node::Array(_) => Value::Array(items),
-            _ => Value::Map(without_repeated_keys(entries)),
-        })
+        if matches!(node, Node::Array(_)) {
+            return Ok(Value::Array(items));
+        }
+        let (count, entries) = (entries.len(), without_repeated_keys(entries));
+        if entries.len() < count && self.dialect == Dialect::Rest {
+            return Err(FormatError::data("the map has a key twice"));
+        }
+        Ok(Value::Map(entries))
     }
 
     /// One entry of a map that is an object.

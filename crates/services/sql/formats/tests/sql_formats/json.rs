@@ -233,9 +233,20 @@ fn an_insert_refuses_what_a_record_would_lose() {
 }
 
 #[test]
-fn an_insert_takes_quoted_names_and_ignores_extra_members() {
-    let reader = rest::ObjectReader::new(&columns("id INT, `a``b` INT, s STRUCT<`x` INT>, n INT"));
-    let json = r#"{"extra":0,"`ID`":1,"`a``b`":2,"\"S\"":{"`x`":3,"y":4},"`n`":5}"#;
+fn an_insert_takes_quoted_names_and_drops_no_member() {
+    let columns = columns("id INT, `a``b` INT, s STRUCT<`x` INT>, n MAP<STRING, INT>");
+    let reader = rest::ObjectReader::new(&columns);
+    for (json, error) in [
+        (r#"{"id":1,"idd":2}"#, "there is no column idd; the nearest name is ID"),
+        (r#"{"s":{"x":1,"other":2}}"#, "S: there is no field other"),
+        (r#"{"id":1,"`n`":{}}"#, "there is no column `n`"),
+        (r#"{"id":1,"ID":2}"#, "ID: it is given twice"),
+        (r#"{"n":{"1":1,"1":2}}"#, "N: the map has a key twice"),
+    ] {
+        let found = reader.read(&json.into()).unwrap_err().to_string();
+        assert!(found.starts_with(error), "{found}");
+    }
+    let json = r#"{"`ID`":1,"`a``b`":2,"\"S\"":{"`x`":3}}"#;
     let row = reader.read(&json.into()).unwrap();
     assert_eq!(row, [1.into(), 2.into(), Struct(vec![3.into()]), Null]);
 }
