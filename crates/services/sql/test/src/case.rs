@@ -1,6 +1,7 @@
-//! Reads a file of tests. Unknown members are ignored, and a known member must have its type.
+//! Reads a file of tests. Each member must be known, and have its type.
 
-use crate::SeparateFiles;
+use crate::expected::Expected;
+use crate::{SeparateFiles, members};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_schemas::json::Json;
@@ -25,7 +26,10 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
 }
 
 fn read_json(file: &Path) -> Result<Json, String> {
-    Json::parse_with_comments(&read_text(file)?).map_err(|error| format!("it is not JSON: {error}"))
+    let text = read_text(file)?;
+    let json =
+        Json::parse_with_comments(&text).map_err(|error| format!("it is not JSON: {error}"))?;
+    members::check_repeats(&text).map(|()| json)
 }
 
 /// Joins the three files to one test.
@@ -46,7 +50,9 @@ pub(crate) fn read_separate(files: &SeparateFiles<'_>) -> Result<Json, String> {
 
 /// The members of the file's list `tests`.
 pub(crate) fn read_tests(file: &Path) -> Result<Vec<Json>, String> {
-    match read_json(file)?.get("tests").and_then(Json::as_array) {
+    let root = read_json(file)?;
+    members::FILE.check(&root)?;
+    match root.get("tests").and_then(Json::as_array) {
         Some([]) => Err(r#"its list "tests" is empty"#.to_owned()),
         Some(tests) => Ok(tests.to_vec()),
         None => Err(r#"expected an object with a list of tests: {"tests": [...]}"#.to_owned()),
@@ -105,14 +111,15 @@ pub(crate) struct Case<'a> {
     pub inputs: Vec<Record<'a>>,
     /// The inputs come only after the first push query has started.
     pub inputs_wait: bool,
-    pub outputs: Vec<Record<'a>>,
+    pub outputs: Option<Vec<Record<'a>>>,
     pub responses: &'a [Json],
     pub post: Option<&'a Json>,
-    pub expected_error: Option<&'a Json>,
+    pub expected_error: Option<Expected<'a>>,
 }
 
 impl<'a> Case<'a> {
     pub fn parse(test: &'a Json) -> Result<Self, String> {
+        members::TEST.check(test)?;
         let statements: Option<Vec<_>> =
             list(test, "statements")?.iter().map(Json::as_str).collect();
         let statements = statements.filter(|statements| !statements.is_empty());
@@ -133,12 +140,22 @@ impl<'a> Case<'a> {
             topics: list(test, "topics")?,
             inputs: records("inputs")?,
             inputs_wait: wait.transpose()?.flatten().unwrap_or(false),
-            outputs: records("outputs")?,
+            outputs: test.get("outputs").map(|_| records("outputs")).transpose()?,
             responses: list(test, "responses")?,
             post: object(test, "post")?,
-            expected_error: object(test, "expectedException")?.or(object(test, "expectedError")?),
+            expected_error: expected_error(test)?,
         })
     }
+}
+
+fn expected_error(test: &Json) -> Result<Option<Expected<'_>>, String> {
+    let of_rest_api = object(test, "expectedError")?;
+    let Some(error) = object(test, "expectedException")?.or(of_rest_api) else { return Ok(None) };
+    Ok(Some(Expected {
+        class: text(error, "type")?.unwrap_or_default(),
+        message: text(error, "message")?.unwrap_or_default(),
+        is_of_rest_api: of_rest_api.is_some(),
+    }))
 }
 
 /// An input or an expected output.

@@ -11,7 +11,7 @@ use headwater_sql_formats::{MemoryRegistry, Part};
 use headwater_sql_plan::{Catalog, Query, QueryKind, Runtime, Source, TopicInfo};
 use headwater_streams::internal::RawRecord;
 use headwater_streams::{DriverError, Failure, Header, TestDriver, Topology};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Queries that feed each other in a circle would fill the memory.
@@ -76,6 +76,21 @@ impl Cluster {
                 known.join(", ")
             )
         })
+    }
+
+    /// The topics with records that the persistent queries write.
+    pub fn filled_sinks(&self) -> BTreeSet<&str> {
+        let sinks = self.queries.iter().filter_map(|(_, running)| running.sink.as_deref());
+        sinks.filter(|sink| self.log.iter().any(|record| record.topic == *sink)).collect()
+    }
+
+    /// Those of them that no persistent query reads. Only a test's expectations can cover their records.
+    pub fn results(&self) -> BTreeSet<&str> {
+        let mut sinks = self.filled_sinks();
+        for source in self.queries.iter().flat_map(|(_, running)| &running.sources) {
+            sinks.remove(source.as_str());
+        }
+        sinks
     }
 
     /// Starts, replaces and stops queries, as the catalog says.

@@ -16,6 +16,8 @@
 mod assertions;
 mod case;
 mod cluster;
+mod expected;
+mod members;
 mod outputs;
 mod post;
 mod protobuf_text;

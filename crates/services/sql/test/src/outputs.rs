@@ -14,9 +14,13 @@ use headwater_sql_syntax::SqlType;
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 
-/// Each topic that `outputs` names must have exactly these records, in this order.
-pub(crate) fn check(outputs: &[Record<'_>], cluster: &Cluster) -> Result<(), String> {
-    for topic in outputs.iter().map(|it| it.topic).collect::<BTreeSet<_>>() {
+/// Each topic that `outputs` names, and each of `others`, must have exactly these records, in this order.
+pub(crate) fn check<'a>(
+    outputs: &[Record<'a>],
+    others: BTreeSet<&'a str>,
+    cluster: &Cluster,
+) -> Result<(), String> {
+    for topic in outputs.iter().map(|it| it.topic).chain(others).collect::<BTreeSet<_>>() {
         let source = cluster.source_on(topic).map_err(|why| format!(r#""outputs": {why}"#))?;
         let expected: Vec<_> = outputs.iter().filter(|it| it.topic == topic).collect();
         let actual: Vec<_> = cluster.log.iter().filter(|it| it.topic == topic).collect();

@@ -54,8 +54,7 @@ impl Session<'_> {
         let binder = Binder::new(runtime.functions.clone(), &self.settings, runtime.log.clone());
         let pull = PullQuery::plan(query, &self.catalog, &binder)?;
         // Only Headwater answers these clauses, so a test that expects ksqlDB's refusal is void.
-        let class = self.case.expected_error.and_then(|error| error.get("type")?.as_str());
-        if class.is_some_and(|class| class.starts_with("io.confluent."))
+        if self.case.expected_error.is_some_and(|error| error.class.starts_with("io.confluent."))
             && !(query.group_by.is_empty() && query.order_by.is_empty())
         {
             return Err(Stop::Skipped);

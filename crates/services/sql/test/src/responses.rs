@@ -1,6 +1,6 @@
 //! Compares the answers to a test's statements with its `responses`.
 //!
-//! The list has an entry for each statement that has an answer, and may end early. Each
+//! The list has an entry for each statement that has an answer, and may end after the last one with rows. Each
 //! `queryProto` stands apart: the first belongs to the first query, and so on.
 
 use crate::case::{list, short};
@@ -43,6 +43,10 @@ pub(crate) fn check(expected: &[Json], actual: &[Response]) -> Result<(), String
             (_, None) => Err("no statement is left that has an answer".to_owned()),
         };
         checked.map_err(|why| format!("response {number}: {why}"))?;
+    }
+    let has_rows = |it: &Response| matches!(it, Response::Query(rows) if !rows.rows.is_empty());
+    if all.any(has_rows) && !expected.iter().any(|it| it.get("queryProto").is_some()) {
+        return Err(r#"a SELECT has rows, but "responses" has no entry for it"#.to_owned());
     }
     Ok(())
 }

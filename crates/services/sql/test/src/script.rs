@@ -3,6 +3,7 @@
 use crate::Stop;
 use crate::assertions::{Assertion, Positions};
 use crate::case::{Case, short};
+use crate::expected::{Expected, Place};
 use crate::session::Session;
 use headwater_sql_expr::Functions;
 use headwater_sql_syntax::{Piece, split};
@@ -12,14 +13,7 @@ use std::sync::Arc;
 pub(crate) struct Test<'a> {
     pub name: &'a str,
     statements: Vec<Piece<'a>>,
-    expected: Option<Expected>,
-}
-
-/// The error that must end a test.
-#[derive(Clone, Copy, PartialEq)]
-enum Expected {
-    Refusal,
-    FailedAssertion,
+    expected: Option<Expected<'a>>,
 }
 
 /// The tests of a script. Statements before the first `--@test` are a test too.
@@ -35,12 +29,8 @@ pub(crate) fn tests(script: &str) -> Result<Vec<Test<'_>>, String> {
                 tests.push(test);
                 test = Test { name: text.trim(), ..Test::default() };
             }
-            "expected.error" if text.ends_with("AssertionError") => {
-                test.expected = Some(Expected::FailedAssertion);
-            }
-            "expected.error" | "expected.message" => {
-                test.expected = test.expected.or(Some(Expected::Refusal));
-            }
+            "expected.error" => test.expected.get_or_insert_default().class = text.trim(),
+            "expected.message" => test.expected.get_or_insert_default().message = text.trim(),
             _ => {
                 let known = "--@test, --@expected.error or --@expected.message";
                 return Err(format!("line {number}: expected {known}, but found {}", short(line)));
@@ -48,37 +38,66 @@ pub(crate) fn tests(script: &str) -> Result<Vec<Test<'_>>, String> {
         }
     }
     tests.push(test);
-    tests.retain(|test| !test.statements.is_empty());
+    if tests.first().is_some_and(|it| it.statements.is_empty() && it.expected.is_none()) {
+        tests.remove(0);
+    }
     if tests.is_empty() { Err("it has no statements".to_owned()) } else { Ok(tests) }
 }
 
 impl Test<'_> {
     pub fn run(&self, functions: &Arc<Functions>) -> Result<(), Stop> {
+        if self.statements.is_empty() {
+            return Err("it has no statements".to_owned().into());
+        }
         let case = Case::default();
         let (mut session, mut positions) = (Session::new(&case, functions), Positions::new());
-        for piece in &self.statements {
-            let place = |why: String| match why.starts_with("line ") {
+        let of_assertion = self.expected.filter(|it| it.class.ends_with("AssertionError"));
+        let of_statement = self.expected.filter(|_| of_assertion.is_none());
+        for (piece, number) in self.statements.iter().zip(1..) {
+            let at_line = |why: String| match why.starts_with("line ") {
                 true => why,
                 false => format!("line {}: {why}", piece.start.line),
             };
-            match Assertion::parse(*piece, &session).map_err(place)? {
-                Some(assertion) => match assertion.check(&session, &mut positions) {
-                    Ok(()) => {}
-                    Err(_) if self.expected == Some(Expected::FailedAssertion) => return Ok(()),
-                    Err(why) => return Err(session.failure(place(why))),
-                },
-                None => match session.run_piece(*piece) {
-                    Err(Stop::Refused(_)) if self.expected == Some(Expected::Refusal) => {
-                        return Ok(());
+            let is_early = number < self.statements.len();
+            match Assertion::parse(*piece, &session).map_err(at_line)? {
+                Some(assertion) => {
+                    match (assertion.check(&session, &mut positions), of_assertion) {
+                        (Ok(()), _) => {}
+                        (Err(why), Some(expected)) => {
+                            let place = Place { is_syntax: false, is_early };
+                            return Ok(expected.check(&why, place).map_err(at_line)?);
+                        }
+                        (Err(why), None) => return Err(session.failure(at_line(why))),
                     }
-                    Err(Stop::Refused(why) | Stop::Failed(why)) => return Err(place(why).into()),
-                    other => other?,
+                }
+                None => match (session.run_piece(*piece), of_statement) {
+                    (Err(Stop::Refused(why)), Some(expected)) => {
+                        let place = Place { is_early, ..session.place };
+                        return Ok(expected.check(&why, place).map_err(at_line)?);
+                    }
+                    (Err(Stop::Refused(why) | Stop::Failed(why)), _) => {
+                        return Err(at_line(why).into());
+                    }
+                    (other, _) => other?,
                 },
             }
         }
         match self.expected {
             Some(_) => Err("expected an error, but all statements passed".to_owned().into()),
-            None => Ok(()),
+            None => Ok(check_all_asserted(&session, &positions)?),
         }
     }
+}
+
+/// The assertions must have covered all records of their topics, and all results of the queries.
+fn check_all_asserted(session: &Session<'_>, positions: &Positions) -> Result<(), String> {
+    let cluster = &session.cluster;
+    for topic in positions.keys().map(String::as_str).chain(cluster.results()) {
+        let unread = cluster.log.iter().skip(positions.get(topic).copied().unwrap_or(0));
+        let count = unread.filter(|record| record.topic == topic).count();
+        if count > 0 {
+            return Err(format!("no ASSERT covers the last {count} of the records in {topic}"));
+        }
+    }
+    Ok(())
 }

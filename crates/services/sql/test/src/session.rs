@@ -4,6 +4,7 @@
 
 use crate::case::{self, Case, short};
 use crate::cluster::{Cluster, Written};
+use crate::expected::Place;
 use crate::responses::Response;
 use crate::{Stop, outputs, post, records, responses};
 use headwater_schemas::json::Json;
@@ -14,6 +15,7 @@ use headwater_sql_plan::{Catalog, Environment, Settings, TopicInfo, plan, topics
 use headwater_sql_syntax::{
     Expr, ExprKind, Piece, SelectItem, SqlError, Statement, Variables, split,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The partitions of a topic for which the test names no count.
@@ -25,18 +27,26 @@ pub(crate) fn run(case: &Case<'_>, functions: &Arc<Functions>) -> Result<(), Sto
     }
     let mut session = Session::new(case, functions);
     match (session.run_all(), case.expected_error) {
-        (Err(Stop::Refused(_)), Some(_)) => Ok(()),
+        (Err(Stop::Refused(why)), Some(error)) => {
+            // The words of a message must not match the statement, which the report adds.
+            let cause = why.split_once(" In: ").map_or(&*why, |(cause, _)| cause);
+            error.check(cause, session.place)?;
+            // ksqlDB does not compare the results of a test that fails.
+            if error.is_of_ksqldb() { Ok(()) } else { session.check() }
+        }
         (Err(stop), _) => Err(stop),
         (Ok(()), Some(error)) => {
-            let hint =
-                error.get("message").map(|it| format!(" ({})", short(it))).unwrap_or_default();
+            let hint = match error.message {
+                "" => String::new(),
+                message => format!(" ({})", short(message)),
+            };
             let last = short(case.statements.last().unwrap_or(&""));
             Err(format!(
                 "expected an error{hint}, but nothing was refused. The last statement: {last}"
             )
             .into())
         }
-        (Ok(()), None) => session.check().map_err(|why| session.failure(why)),
+        (Ok(()), None) => session.check(),
     }
 }
 
@@ -49,6 +59,8 @@ pub(crate) struct Session<'a> {
     /// The members of `topics` that no statement has named yet.
     waiting_topics: Vec<&'a Json>,
     pub has_sent_inputs: bool,
+    /// Where the session stands, for the case of an error.
+    pub place: Place,
     sequence: u64,
     responses: Vec<Response>,
 }
@@ -74,15 +86,17 @@ impl<'a> Session<'a> {
             variables: Variables::default(),
             waiting_topics: case.topics.iter().collect(),
             has_sent_inputs: false,
+            place: Place::default(),
             sequence: 0,
             responses: Vec::new(),
         }
     }
 
     fn run_all(&mut self) -> Result<(), Stop> {
-        for script in &self.case.statements {
+        for (script, number) in self.case.statements.iter().zip(1..) {
+            let is_early = number < self.case.statements.len();
             let place = |why| format!("{why} In: {}", short(script));
-            self.run_script(script).map_err(|stop| match stop {
+            self.run_script(script, is_early).map_err(|stop| match stop {
                 Stop::Refused(why) => Stop::Refused(place(sentence(why))),
                 Stop::Failed(why) => Stop::Failed(place(sentence(why))),
                 Stop::Skipped => Stop::Skipped,
@@ -99,18 +113,37 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
-        outputs::check(&self.case.outputs, &self.cluster)?;
-        responses::check(self.case.responses, &self.responses)?;
-        self.case.post.map_or(Ok(()), |it| post::check(it, &self.catalog, &self.cluster))
+    fn check(&self) -> Result<(), Stop> {
+        let Case { outputs, responses, post, expected_error, .. } = self.case;
+        let has_query = self.responses.iter().any(|it| matches!(it, Response::Query(_)));
+        let others = match outputs.as_deref() {
+            Some([]) => self.cluster.filled_sinks(),
+            // The responses cover the results.
+            _ if has_query => BTreeSet::new(),
+            None if post.is_some() || expected_error.is_some() => BTreeSet::new(),
+            _ => self.cluster.results(),
+        };
+        outputs::check(outputs.as_deref().unwrap_or_default(), others, &self.cluster)
+            .and_then(|()| responses::check(responses, &self.responses))
+            .and_then(|()| post.map_or(Ok(()), |it| post::check(it, &self.catalog, &self.cluster)))
+            .map_err(|why| self.failure(why))
     }
 
-    fn run_script(&mut self, script: &str) -> Result<(), Stop> {
-        split(script)?.into_iter().try_for_each(|piece| self.run_piece(piece))
+    fn run_script(&mut self, script: &str, is_early: bool) -> Result<(), Stop> {
+        self.place = Place { is_syntax: true, is_early };
+        let mut pieces = split(script)?.into_iter().peekable();
+        while let Some(piece) = pieces.next() {
+            self.place.is_early = is_early || pieces.peek().is_some();
+            self.run_piece(piece)?;
+        }
+        self.place = Place::default();
+        Ok(())
     }
 
     pub fn run_piece(&mut self, piece: Piece<'_>) -> Result<(), Stop> {
-        let statement = piece.parse(self.catalog.types(), &self.variables)?;
+        let statement = piece.parse(self.catalog.types(), &self.variables);
+        self.place.is_syntax = statement.is_err();
+        let statement = statement?;
         if calls_java_function(&statement) {
             return Err(Stop::Skipped);
         }

@@ -107,6 +107,49 @@ fn a_mistake_of_the_test_does_not_meet_an_expected_error() {
 }
 
 #[test]
+fn a_test_fails_if_it_leaves_something_unchecked() {
+    let (copy, wrong) =
+        ("CREATE STREAM c AS SELECT n FROM s;", "CREATE STREAM w AS SELECT m FROM s;");
+    let second = format!("{copy} CREATE STREAM d AS SELECT n FROM s;");
+    let early = format!("{wrong} {copy}");
+    let row = r#"[{"topic": "C", "value": {"N": 1}}]"#;
+    let run = |statement: &str, members: &str| {
+        run_one(
+            statement,
+            &format!(r#", "inputs": [{{"topic": "s", "value": {{"n": 1}}}}]{members}"#),
+        )
+    };
+    for (statement, members, why) in [
+        (copy, &*format!(r#", "output": {row}"#), r#"Did you mean "outputs"?"#),
+        (copy, r#", "outputs": [{"topic": "C", "vaule": 1}]"#, r#"Did you mean "value"?"#),
+        (copy, r#", "post": {"sources": [{"name": "C", "shema": ""}]}"#, r#"mean "schema"?"#),
+        (copy, &format!(r#", "outputs": [], "outputs": {row}"#), r#""outputs" twice"#),
+        (copy, r#", "outputs": []"#, "0 expected, 1 written"),
+        (copy, "", "0 expected, 1 written"),
+        (&second, &format!(r#", "outputs": {row}"#), "record 1 of D"),
+        ("SELECT * FROM s;", r#", "responses": [{"admin": {}}]"#, "a SELECT has rows"),
+        ("CREAT STREAM c;", r#", "expectedException": {}"#, "syntax error"),
+        ("CREAT STREAM c;", r#", "expectedException": {"type": "a.B"}"#, "syntax error"),
+        (wrong, r#", "expectedException": {"message": "SELECT m"}"#, "with the words"),
+        (&early, r#", "expectedException": {}"#, "in the last statement"),
+        (wrong, &format!(r#", "expectedException": {{}}, "outputs": {row}"#), "topic C"),
+    ] {
+        let report = run(statement, members);
+        assert!(report.starts_with("FAIL") && report.contains(why), "{members}: {report}");
+    }
+    for (statement, members) in [
+        (
+            "CREATE STREAM c AS SELECT n FROM s WHERE n > 1;",
+            r#", "outputs": [], "comment": "none""#,
+        ),
+        ("CREAT STREAM c;", r#", "expectedException": {"message": "Syntax error"}"#),
+        (wrong, r#", "expectedException": {"message": "no column M"}"#),
+    ] {
+        assert_eq!(run(statement, members), "1 passed, 0 failed, 0 skipped\n");
+    }
+}
+
+#[test]
 fn only_tests_that_are_off_or_need_ksqldb_are_skipped() {
     let (skipped, failed) = ("0 passed, 0 failed, 1 skipped\n", "0 passed, 1 failed, 0 skipped\n");
     let (sorted, of_java) = ("SELECT * FROM s ORDER BY n;", r#"{"type": "io.confluent.Any"}"#);

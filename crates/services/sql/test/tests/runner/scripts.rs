@@ -64,6 +64,11 @@ fn each_kind_of_wrong_assertion_fails() {
         ("error: any", "error: AssertionError", "line 30"),
         ("AssertionError", "any", "no further record"),
         ("error: any", "eror: any", "line 27: expected --@test"),
+        ("error: any", "message: cannot be cast", "with the words"),
+        ("CREATE STREAM towns", "CREAT STREAM towns", "syntax error"),
+        ("ASSERT STREAM orders;", "DROP STREAM ordres;", "in the last statement"),
+        ("ASSERT NULL VALUES quiet (city) KEY ('Jena');", "", "no ASSERT covers the last 1"),
+        ("--@test: a new", "--@test: empty\n--@test: a new", "empty: it has no statements"),
         (ORDERS, "-- nothing", "no statements"),
     ] {
         let report = run(&ORDERS.replace(right, wrong));
