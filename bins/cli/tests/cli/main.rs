@@ -11,6 +11,7 @@ mod connectors;
 mod desk;
 mod dev_cluster;
 mod drills;
+mod effects;
 mod ending;
 mod generated;
 mod iceberg;

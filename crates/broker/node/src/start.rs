@@ -77,9 +77,7 @@ fn counted_partitions(count: usize) -> String {
 /// A directory as an absolute, quoted shell argument, for a command that the user can run from anywhere.
 fn shell_quote(dir: &Path) -> String {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let text = dir.display().to_string();
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    headwater_metadata::effect::shell_word(&dir.display().to_string())
 }
 
 /// The reason why the broker must not start with this log directory, or `None` if it is usable.

@@ -33,6 +33,7 @@ pub mod command;
 pub mod config;
 pub mod decide;
 mod drill;
+pub mod effect;
 pub mod extension;
 pub mod image;
 mod known_users;

@@ -9,6 +9,7 @@ use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, CommandError, CommandReply, ItemResult};
 use headwater_metadata::decide::check_new_acl;
+use headwater_metadata::effect;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_acls::{
     AclCreationResult, CreateAclsRequest, CreateAclsResponse,
@@ -96,7 +97,8 @@ pub(super) fn create(
             permission: acl.permission_type,
         })
         .map_err(invalid)?;
-        check_new_acl(&call.view.image, &acl).map(|()| acl)
+        check_new_acl(&call.view.image, &acl)?;
+        effect::check_acl(&call.view.image, &acl).map(|()| acl)
     });
     let acls = acls.collect();
     submit(call, acls, Command::CreateAcls, CommandReply::into_items, |outcomes| {

@@ -8,7 +8,9 @@ use super::support::{
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, CommandReply};
+use headwater_metadata::effect;
 use headwater_metadata::extension::ScramChange;
+use headwater_metadata::image::Image;
 use headwater_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
@@ -42,7 +44,7 @@ pub(super) fn handle(
     let parsed = deletions
         .iter()
         .map(|one| deletion(&one.name, one.mechanism))
-        .chain(upsertions.iter().map(upsertion));
+        .chain(upsertions.iter().map(|one| upsertion(&call.view.image, one)));
     let (mut results, mut requested, mut changes) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (user, change) in users().zip(parsed) {
         match if twice.contains(user) {
@@ -82,8 +84,9 @@ fn deletion(user: &str, mechanism: i8) -> Result<ScramChange, Refusal> {
     Ok(ScramChange { user: user.to_owned(), hash, credential: None })
 }
 
-fn upsertion(requested: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
+fn upsertion(image: &Image, requested: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
     let change = deletion(&requested.name, requested.mechanism)?;
+    effect::check_user(image, &change.user).map_err(refusal_of)?;
     let iterations = u32::try_from(requested.iterations).unwrap_or(0);
     if iterations < *SCRAM_ITERATIONS.start() {
         return Err(unacceptable("Too few iterations"));

@@ -8,6 +8,7 @@ use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::context::KEPT_CHARS_MAX;
 use headwater_metadata::command::{Command, CommandError, CommandReply, ItemResult};
+use headwater_metadata::effect;
 use headwater_metadata::extension::{QuotaChange, QuotaEntity, QuotaKey};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::alter_client_quotas::{
@@ -150,7 +151,8 @@ pub(super) fn alter(
         request.entries.truncate(RESPONSE_ITEMS_MAX);
         return HandlerResult::Now(respond(&request, std::iter::repeat(refusal)));
     }
-    let parsed: Vec<_> = request.entries.iter().map(parse).collect();
+    let checked = |change| effect::check_quotas(&call.view.image, &change).map(|()| change);
+    let parsed: Vec<_> = request.entries.iter().map(|one| parse(one).and_then(checked)).collect();
     let changes = parsed.iter().flatten().cloned().collect();
     call.command(Command::AlterQuotas { changes, validate_only: request.validate_only });
     AwaitCommand::park(controller_deadline(call), move |_, wake| {

@@ -10,6 +10,7 @@ use crate::call::Call;
 use crate::outbox::Wake;
 use headwater_metadata::command::{CommandReply, ConfigChange, ConfigOp, ResourceChanges};
 use headwater_metadata::config::is_tiered;
+use headwater_metadata::effect;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs};
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
@@ -23,11 +24,23 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 /// The config that names the log directories that get no new replicas.
 const CORDONED: &str = "cordoned.log.dirs";
 
-/// Builds configs from name-value pairs. If a name repeats, the last value wins. Null values are ignored.
-pub(super) fn overrides_of<'a>(pairs: impl Iterator<Item = (&'a Str, &'a Option<Str>)>) -> Configs {
-    pairs
-        .filter_map(|(name, value)| Some((Arc::from(&**name), Arc::from(&**value.as_ref()?))))
-        .collect()
+/// Builds configs from name-value pairs. Null values are ignored.
+///
+/// # Errors
+/// A name has two values. Kafka would take the last one.
+pub(super) fn overrides_of<'a>(
+    pairs: impl Iterator<Item = (&'a Str, &'a Option<Str>)>,
+) -> Result<Configs, Refusal> {
+    let mut configs = Configs::new();
+    for (name, value) in pairs {
+        let Some(value) = value.as_deref() else { continue };
+        let earlier = configs.insert(Arc::from(&**name), Arc::from(value));
+        if earlier.is_some_and(|earlier| *earlier != *value) {
+            let text = format!("{:.255} has two values. Give it once.", &**name);
+            return Err((ErrorCode::InvalidConfig, Some(Str::from(text))));
+        }
+    }
+    Ok(configs)
 }
 
 /// Checks that the requester is authorized for `operation` on a resource's configs.
@@ -134,7 +147,9 @@ fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceCha
         check_dead_letter_prefix(call, &changes)?;
     }
     let resource = ConfigResource { kind, name: Arc::from(&*altered.name) };
-    Ok(ResourceChanges { resource, changes })
+    let changes = ResourceChanges { resource, changes };
+    effect::check_configs(call.node.server(), &call.view.image, &changes).map_err(refusal_of)?;
+    Ok(changes)
 }
 
 /// Checks the prefix of a dead-letter topic's name. The broker does this, because the prefix can change at runtime and
@@ -223,13 +238,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_value_of_a_repeated_config_wins() {
-        let set = |name: &'static str, value: Option<&'static str>| {
-            (Str::from_static(name), value.map(Str::from_static))
+    fn a_repeated_config_must_keep_its_value() {
+        let configs = |last: &'static str| {
+            let given = [("a", Some("1")), ("b", None), ("a", Some(last))]
+                .map(|(name, value)| (Str::from_static(name), value.map(Str::from_static)));
+            overrides_of(given.iter().map(|(name, value)| (name, value)))
         };
-        let given = [set("a", Some("1")), set("b", None), set("a", Some("2"))];
-        let configs = overrides_of(given.iter().map(|(name, value)| (name, value)));
-        let found: Vec<_> = configs.iter().map(|(name, value)| (&**name, &**value)).collect();
-        assert_eq!(found, [("a", "2")]);
+        assert_eq!(configs("1"), Ok(Configs::from([("a".into(), "1".into())])));
+        assert_eq!(configs("2").unwrap_err().0, ErrorCode::InvalidConfig);
     }
 }

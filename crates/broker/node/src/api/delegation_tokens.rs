@@ -12,6 +12,7 @@ use bytes::Bytes;
 use headwater_metadata::KnownUsers;
 use headwater_metadata::command::{Command, CommandReply};
 use headwater_metadata::config::Layers;
+use headwater_metadata::effect;
 use headwater_metadata::extension::DelegationToken;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_delegation_token::{
@@ -111,6 +112,11 @@ fn check_creation(call: &Call<'_>, owner: &str, renewers: &[String]) -> Result<S
     let bytes: usize = renewers.iter().map(String::len).sum();
     if renewers.len() > RENEWERS_MAX || bytes > RENEWER_BYTES_MAX {
         return Err(ErrorCode::InvalidRequest);
+    }
+    let named = renewers.iter().map(String::as_str).chain([owner]);
+    for principal in named.filter(|principal| *principal != &*call.context.principal) {
+        effect::check_principal(&call.view.image, principal)
+            .map_err(|_| ErrorCode::InvalidPrincipalType)?;
     }
     secret_key(call)
 }

@@ -4,6 +4,9 @@ use super::Acl;
 use super::host::java_address;
 use std::net::IpAddr;
 
+/// The start of a host that matches no client on purpose.
+pub(super) const UNMATCHED: &str = "unmatched:";
+
 /// How the brokers of a cluster compare a client's address with the host of an ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostRules {
@@ -47,6 +50,6 @@ impl Acl {
     pub fn unmatched(&self) -> Acl {
         let host: String = self.host().replace('/', "_").chars().take(200).collect();
         // Only the host changes, and it is short, so the ACL stays valid.
-        self.with_host(&format!("unmatched:{host}")).unwrap_or_else(|_| self.clone())
+        self.with_host(&format!("{UNMATCHED}{host}")).unwrap_or_else(|_| self.clone())
     }
 }

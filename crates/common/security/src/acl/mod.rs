@@ -15,6 +15,8 @@
 mod by_host;
 mod codes;
 pub mod derived;
+#[doc(hidden)]
+pub mod effect;
 mod entry;
 mod filter;
 mod foreign;

@@ -1,8 +1,10 @@
 //! Validates group configs against the minimum and maximum values set in the broker configs.
 
 use super::layers::{Layers, Overrides, as_int, default_value};
+use super::spelling::unknown_name;
 use super::table::ConfigTable;
 use crate::decide::check_topic_name;
+use crate::image::ConfigResourceKind;
 use headwater_settings::config::{ConfigProblem, Value, split_list};
 use std::collections::BTreeSet;
 
@@ -13,7 +15,7 @@ pub(super) const STREAMS_ASSIGNOR: (&str, &str) = ("streams.assignor.name", "sti
 pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(), ConfigProblem> {
     for name in overrides.keys() {
         if ConfigTable::get().group(name).is_none() {
-            return Err(ConfigProblem::invalid(format!("Unknown group config name: {name}")));
+            return Err(unknown_name(ConfigResourceKind::Group, name));
         }
     }
     for (name, text) in overrides {

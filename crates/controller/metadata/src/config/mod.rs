@@ -13,6 +13,7 @@ mod broker;
 mod constraints;
 mod containers;
 mod describe;
+mod dynamic;
 mod external;
 mod first_users;
 mod groups;
@@ -34,6 +35,7 @@ mod secrets;
 mod server;
 mod share;
 mod sources;
+mod spelling;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -47,6 +49,7 @@ pub use describe::{
     ConfigSource, DescribedConfig, Synonym, describe_broker, describe_client_metrics,
     describe_cluster_default, describe_group, describe_topic,
 };
+pub(crate) use dynamic::check_dynamic;
 pub use first_users::FirstUser;
 pub use headwater_settings::config::{
     Check, ConfigProblem, ConfigSpec, ConfigType, DefaultValue, Importance, ShareStart, Status,
@@ -70,6 +73,7 @@ pub use server::{
 };
 pub use share::ShareGroupConfig;
 pub use sources::{SourceError, SourceLocation};
+pub(crate) use spelling::{right_name, spec_of};
 pub use table::ConfigTable;
 pub(crate) use tiering::REMOTE_STORAGE_ENABLE;
 pub use tiering::is_tiered;

@@ -95,14 +95,7 @@ impl TableRules {
 
 /// A tuning setting counts too, because it changes no result.
 fn has_effect(kind: ConfigResourceKind, name: &str) -> bool {
-    let table = ConfigTable::get();
-    let spec = match kind {
-        ConfigResourceKind::Topic => table.topic(name),
-        ConfigResourceKind::Group => table.group(name),
-        ConfigResourceKind::ClientMetrics => table.client_metrics(name),
-        ConfigResourceKind::Broker => broker_spec(name),
-    };
-    spec.is_some_and(|spec| spec.status != Status::Later)
+    super::spec_of(kind, name).is_some_and(|spec| spec.status != Status::Later)
 }
 
 #[cfg(test)]

@@ -38,10 +38,3 @@ fn is_recent(name: &str) -> bool {
 pub(crate) fn sets_recent(wanted: &Overrides, existing: &Overrides) -> bool {
     wanted.iter().any(|(name, text)| is_recent(name) && existing.get(name) != Some(text))
 }
-
-/// A broker's configs without the unchanged ones that may have been stored unchecked. They must not block other changes.
-pub(super) fn without_stored(wanted: &Overrides, existing: &Overrides) -> Overrides {
-    let mut left = wanted.clone();
-    left.retain(|name, text| !is_recent(name) || existing.get(name) != Some(&*text));
-    left
-}

@@ -6,9 +6,10 @@
 use super::groups::check_group;
 use super::layers::{Layers, Overrides};
 use super::server::ServerConfig;
+use super::spelling::unknown_name;
 use super::table::ConfigTable;
 use super::topic::inherited;
-use super::{protections, recent, tiering};
+use super::{protections, tiering};
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
 use crate::extension::ScramChange;
@@ -16,7 +17,9 @@ use crate::image::{
     BALANCER_ENABLE, ConfigResource, ConfigResourceKind, Configs, EMPTIED_BROKERS,
     MAINTENANCE_BROKERS,
 };
-use headwater_settings::config::{ConfigProblem, ConfigSpec, ConfigType, UpdateMode, Value};
+use headwater_settings::config::{
+    ConfigProblem, ConfigSpec, ConfigType, UpdateMode, Value, split_list,
+};
 use headwater_settings::parse_terms;
 use headwater_settings::topic_rules::{TOPIC_RULES, first_invalid};
 use std::collections::BTreeMap;
@@ -62,7 +65,7 @@ impl ConfigRules for TableRules {
             ConfigResourceKind::ClientMetrics => check_client_metrics(configs),
             ConfigResourceKind::Broker => {
                 let scope = BrokerScope::of(&resource.name);
-                validate_broker_configs(scope, &recent::without_stored(configs, existing))
+                validate_broker_configs(scope, &changed_only(configs, existing))
                     .and_then(|()| check_protections(configs, existing))
                     .and_then(|()| check_balancer(scope, configs, existing))
                     .and_then(|()| check_topic_rules(scope, configs, existing))
@@ -185,8 +188,7 @@ fn check_partition_spec(wanted: &Overrides, existing: &Overrides) -> Result<(), 
 }
 
 fn topic_spec(name: &str) -> Result<&'static ConfigSpec, ConfigProblem> {
-    let unknown = || ConfigProblem::invalid(format!("Unknown topic config name: {name}"));
-    ConfigTable::get().topic(name).ok_or_else(unknown)
+    ConfigTable::get().topic(name).ok_or_else(|| unknown_name(ConfigResourceKind::Topic, name))
 }
 
 /// Security settings that can be altered dynamically only with a listener prefix.
@@ -210,6 +212,14 @@ const CLUSTER_WIDE_LISTENER: &[&str] =
 /// Extracts the config name from `listener.name.<listener>.<config>`.
 pub(super) fn listener_config(name: &str) -> Option<&str> {
     name.strip_prefix("listener.name.")?.split_once('.').map(|(_, config)| config)
+}
+
+/// A broker's configs without the unchanged ones. An earlier release has stored any value under a name that it did not
+/// know, and that must not block other changes. The limits for each address are valid only together.
+fn changed_only(wanted: &Overrides, existing: &Overrides) -> Overrides {
+    let mut changed = wanted.clone();
+    changed.retain(|name, text| name.starts_with(PER_IP) || existing.get(name) != Some(&*text));
+    changed
 }
 
 /// Checks all dynamic configs of a broker, or of all brokers.
@@ -281,8 +291,8 @@ pub(super) fn check_counts(text: &str) -> Result<(), ConfigProblem> {
     Ok(())
 }
 
-/// Validates the value of one dynamic broker config. An unknown name is accepted, because plugins define their own
-/// configs.
+/// Validates the value of one dynamic broker config. The broker has refused an unknown name before, unless it is
+/// stored already.
 fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
     // Kafka answers INVALID_REQUEST here, not INVALID_CONFIG.
     let as_request = |problem: ConfigProblem| ConfigProblem::request(problem.message);
@@ -326,7 +336,7 @@ fn check_balancer(
     Ok(())
 }
 
-/// Rejects changed rules that are invalid, or that are set for one broker.
+/// Rejects new rules that are invalid, or that are set for one broker.
 fn check_topic_rules(
     scope: BrokerScope,
     wanted: &Overrides,
@@ -337,7 +347,9 @@ fn check_topic_rules(
     if scope != BrokerScope::ClusterDefault {
         return Err(ConfigProblem::request(format!("{TOPIC_RULES} is set for the whole cluster.")));
     }
-    first_invalid(list).map_or(Ok(()), |(rule, why)| {
+    let stored = split_list(existing.get(TOPIC_RULES).map_or("", |list| list));
+    let mut added = list.split(',').filter(|rule| !stored.iter().any(|old| old == rule.trim()));
+    added.find_map(first_invalid).map_or(Ok(()), |(rule, why)| {
         Err(ConfigProblem::request(ConfigProblem::invalid_value(TOPIC_RULES, rule, &why).message))
     })
 }

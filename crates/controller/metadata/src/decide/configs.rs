@@ -247,8 +247,9 @@ fn changed_value(
         kept.extend((change.op == ConfigOp::Append).then_some(operand));
         return Ok((!kept.is_empty()).then(|| kept.join(",")));
     }
-    let mut parts: Vec<&str> = current.split(',').filter(|part| !part.is_empty()).collect();
-    for part in operand.split(',') {
+    let mut parts: Vec<&str> =
+        current.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
+    for part in operand.split(',').map(str::trim) {
         let index = parts.iter().position(|&known| known == part);
         match (change.op, index) {
             (ConfigOp::Append, None) => parts.push(part),

@@ -32,7 +32,7 @@ mod reassignments;
 #[cfg(test)]
 mod replica_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod topic_changes;
 mod topics;
 mod transition;

@@ -48,7 +48,7 @@ pub enum Command {
 #[derive(Debug, Args)]
 pub struct Entity {
     /// A user
-    #[arg(long, value_name = "NAME", group = "users", value_parser = parse_name)]
+    #[arg(long, value_name = "NAME", group = "users")]
     user: Option<String>,
     /// Each user without a quota of its own
     #[arg(long, group = "users")]
@@ -87,6 +87,7 @@ impl Command {
         with_admin(global, |admin| async move {
             match self {
                 Self::List(filter) => {
+                    filter.check_user()?;
                     let all = admin.describe_quotas(&filter.named()).await?;
                     let rows = all.iter().flat_map(|(entity, quotas)| {
                         quotas.iter().map(|(name, value)| row(entity, name, Some(*value)))
@@ -94,6 +95,10 @@ impl Command {
                     show(rows.collect(), global.output)
                 }
                 Self::Set { entity, quotas } => {
+                    // A quota that is stored under a wrong name must stay removable.
+                    if quotas.iter().any(|(_, value)| value.is_some()) {
+                        entity.check_user()?;
+                    }
                     let entity = entity.named();
                     if entity == QuotaEntity::default() {
                         let remedy =
@@ -114,6 +119,10 @@ impl Command {
 }
 
 impl Entity {
+    fn check_user(&self) -> Result<(), Failure> {
+        self.user.as_deref().map(parse_name).transpose().map(drop).map_err(Failure::usage)
+    }
+
     fn named(&self) -> QuotaEntity {
         let mut entity = QuotaEntity::default();
         if self.default_user || self.user.is_some() {

@@ -170,12 +170,9 @@ impl Mechanisms {
     }
 }
 
-/// ACLs name principals, so people write `User:alice` here too. That would be another user.
+/// Refuses a name such as `User:alice`, which would be another user. A cluster of Kafka would accept it.
 pub fn parse_name(text: &str) -> Result<String, String> {
-    match text.strip_prefix("User:") {
-        Some(name) => Err(format!("give the name alone: {name}")),
-        None => Ok(text.to_owned()),
-    }
+    access::check_new_user(text).map(|()| text.to_owned()).map_err(|why| why.with_remedy())
 }
 
 fn parse_mechanism(text: &str) -> Result<ScramHash, &'static str> {

@@ -5,7 +5,7 @@ use crate::access::Route;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::AdminClient;
-use headwater_security::acl::{Acl, Operation, Resource, ResourceType};
+use headwater_security::acl::{Acl, EVERYONE, Operation, Resource, ResourceType, effect};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -38,8 +38,13 @@ fn grants() -> impl Iterator<Item = (String, Resource<'static>, Operation)> {
         DescribeConfigs,
         AlterConfigs,
     ];
-    resources.into_iter().flat_map(move |(kind, resource)| {
+    let all = resources.into_iter().flat_map(move |(kind, resource)| {
         operations.map(|operation| (format!("{kind}_{operation}"), resource, operation))
+    });
+    // A broker refuses an ACL that grants nothing, such as CREATE on a group.
+    all.filter(|(_, resource, operation)| {
+        Acl::allow(EVERYONE, *operation, *resource)
+            .is_ok_and(|acl| effect::check_acl(&acl, |_| false).is_ok())
     })
 }
 

@@ -8,6 +8,7 @@ pub mod checks;
 mod clocks;
 mod disks;
 pub mod drain;
+mod entries;
 mod findings;
 pub mod health;
 pub(crate) mod identity;

@@ -90,6 +90,15 @@ fn acls_are_created_found_and_deleted() {
 }
 
 #[test]
+fn an_acl_that_would_match_nothing_is_refused_alone() {
+    let mut broker = Broker::start_with(Options::with_acls());
+    let acls = [(ALICE, "a,b"), ("User:al*", "a"), (ALICE, "a")];
+    let acls = acls.map(|(principal, name)| allowing(principal, Operation::Read, topic(name)));
+    assert_eq!(create(&mut broker, acls.into()), [InvalidRequest, InvalidRequest, ErrorCode::None]);
+    assert_eq!(matching_resources(&mut broker, 1, None), ["a 1"]);
+}
+
+#[test]
 fn a_subnet_decides_at_once_and_an_invalid_one_is_refused() {
     let mut broker = Broker::start_with(Options::with_acls());
     let from = |host: &str, permission: Permission| AclCreation {

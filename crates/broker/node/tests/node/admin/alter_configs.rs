@@ -94,23 +94,52 @@ fn every_kind_of_resource_can_be_altered() {
             resource(TOPIC, "t", &[("retention.ms", SET, Some("1000"))]),
             resource(BROKER, "", &[("log.retention.ms", SET, Some("2000"))]),
             resource(BROKER, "1", &[("log.retention.ms", SET, Some("3000"))]),
-            resource(CLIENT_METRICS, "sub", &[("interval.ms", SET, Some("4000"))]),
             resource(GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("46000"))]),
         ]),
     );
-    assert_eq!(results_of(&response), ["t", "", "1", "sub", "g"].map(good));
+    assert_eq!(results_of(&response), ["t", "", "1", "g"].map(good));
     use ConfigResourceKind as Kind;
     for (kind, name, config, expected) in [
         (Kind::Topic, "t", "retention.ms", "1000"),
         (Kind::Broker, "", "log.retention.ms", "2000"),
         (Kind::Broker, "1", "log.retention.ms", "3000"),
-        (Kind::ClientMetrics, "sub", "interval.ms", "4000"),
         (Kind::Group, "g", "consumer.session.timeout.ms", "46000"),
     ] {
         assert_eq!(value(&broker, kind, name, config).as_deref(), Some(expected), "{config}");
     }
     let settings = &broker.node.view().settings;
     assert_eq!(settings.num_partitions, 1, "the settings in force were resolved anew");
+}
+
+#[test]
+fn a_config_that_would_take_no_effect_is_refused() {
+    let mut broker = Broker::start();
+    let response = broker.request(
+        1,
+        &request(vec![
+            resource(BROKER, "", &[("retention.ms", SET, Some("-1"))]),
+            resource(CLIENT_METRICS, "sub", &[("interval.ms", SET, Some("4000"))]),
+        ]),
+    );
+    let expected = [
+        ("", "brokers have no config 'retention.ms'; write log.retention.ms"),
+        ("sub", "brokers collect no metrics of clients; read them from the clients"),
+    ];
+    let expected = expected.map(|(name, text)| bad(name, ErrorCode::InvalidRequest, text));
+    assert_eq!(results_of(&response), expected);
+    let replaced = replace(&mut broker, &[(BROKER, "", &[("retention.ms", Some("-1"))])], false);
+    assert_eq!(replaced, expected[..1]);
+    assert_eq!(broker.image.config_resources().count(), 0);
+}
+
+#[test]
+fn spaces_around_an_item_do_not_keep_it_in_a_list() {
+    let mut broker = Broker::start();
+    create(&mut broker, "t", 1, &[("cleanup.policy", "compact, delete")]);
+    let change = ("cleanup.policy", SUBTRACT, Some("delete"));
+    broker.request(1, &request(vec![resource(TOPIC, "t", &[change])]));
+    let policy = value(&broker, ConfigResourceKind::Topic, "t", "cleanup.policy");
+    assert_eq!(policy.as_deref(), Some("compact"));
 }
 
 #[test]

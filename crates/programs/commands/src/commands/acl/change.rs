@@ -63,11 +63,8 @@ struct Named {
 
 impl Add {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let typed = |acl: &Acl| {
-            access::check_effect(acl)?;
-            access::with_typed_host(acl, acl.host())
-        };
-        let acls: Result<BTreeSet<_>, _> = self.named.acls()?.iter().map(typed).collect();
+        let acls: Result<BTreeSet<_>, _> =
+            self.named.acls()?.iter().map(access::typed_acl).collect();
         let acls = Vec::from_iter(acls.map_err(refusal)?);
         if let Some(idle) = access::unsupported_subnet(admin, &acls).await? {
             return Err(refusal(idle).into());

@@ -199,6 +199,9 @@ impl Case {
             let weaker = match operation {
                 Operation::Describe => continue,
                 Operation::AlterConfigs => Operation::DescribeConfigs,
+                // A user has no DESCRIBE, and Headwater refuses such an ACL.
+                Operation::CreateTokens => Operation::DescribeTokens,
+                Operation::DescribeTokens => Operation::CreateTokens,
                 _ => Operation::Describe,
             };
             rights.insert((weaker, resource));
