@@ -6,6 +6,7 @@ mod clusters;
 mod logins;
 mod operations;
 mod permissions;
+mod security;
 mod services;
 mod settings;
 mod shares;

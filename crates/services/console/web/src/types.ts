@@ -302,7 +302,11 @@ export type NeededOperation = "READ" | "WRITE" | "CREATE" | "DELETE" | "ALTER" |
 
 export type NeededResource = "cluster" | "topic" | "group" | "subject" | "connector";
 
-export type NewPassword = { name: string, password: string, };
+export type NewPassword = { name: string, password: string,
+/**
+ * If true, the user must not exist yet.
+ */
+is_new?: boolean, };
 
 export type NewPayload = { "format": "text", text: string, } | { "format": "json", text: string, } | { "format": "hex", text: string, } | { "format": "schema", text: string, id: number, message: string | null, subject?: string, };
 

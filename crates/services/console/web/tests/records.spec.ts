@@ -46,6 +46,12 @@ test("the page reads from each place, filters, and opens a record @kafka", async
   await expect(rows).toHaveText([/order-115/, /order-118/]);
   await page.goto(`${demo.url}/topics/rec-read?from=time&at=${BEGAN + 100_000}`);
   await expect(rows).toHaveCount(23);
+  const timeField = page.getByLabel(/^Time \(/);
+  const shownTime = await timeField.inputValue();
+  await timeField.fill("2030-02-31 10:00");
+  await timeField.press("Enter");
+  await expect(page.getByText("Enter a date that exists")).toBeVisible();
+  await timeField.fill(shownTime);
 
   await search(page, "Text to find", "order-11");
   await expect(rows).toHaveCount(10);

@@ -25,7 +25,7 @@ test("a user is created and deleted, and the command has no password @kafka", as
   await dialog.getByLabel("Name").fill(`User:${name}`);
   await typePassword(dialog, "first-secret");
   await dialog.getByRole("button", { name: "Create" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("Give the name alone");
+  await expect(dialog.getByRole("alert")).toContainText("is no part of a user's name");
   await dialog.getByLabel("Name").fill(name);
   const set = await commandOf(dialog);
   expect(set).not.toContain("first-secret");

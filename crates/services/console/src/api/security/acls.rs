@@ -1,5 +1,6 @@
 //! The ACLs. Their parts travel as the words of `headwater acl`.
 
+use super::refusal;
 use crate::api::changes::until_shown;
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
@@ -8,7 +9,7 @@ use headwater_client::ErrorCode;
 use headwater_client::acl::{
     Acl, AclFilter, Fields, Operation, PatternType, Permission, ResourceType,
 };
-use headwater_operations::access::{self, NoEffect, word};
+use headwater_operations::access::{self, word};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,14 +76,8 @@ impl AclEntry {
 
     /// Refuses an ACL that would never apply.
     fn new_acl(&self) -> Outcome<Acl> {
-        let acl = self.acl()?;
-        access::check_effect(&acl).map_err(refusal)?;
-        access::with_typed_host(&acl, &self.host).map_err(refusal)
+        access::typed_acl(&self.acl()?).map_err(refusal)
     }
-}
-
-fn refusal(idle: NoEffect) -> Failure {
-    Failure { remedy: idle.remedy, ..Failure::bad(idle.message) }
 }
 
 async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Acls> {

@@ -6,6 +6,7 @@ mod users;
 
 use crate::calls::Calls;
 use crate::failure::{Failure, Outcome};
+use headwater_operations::access::{NoEffect, check_new_user};
 
 pub(super) fn add(calls: &mut Calls) {
     acls::add(calls);
@@ -13,10 +14,11 @@ pub(super) fn add(calls: &mut Calls) {
     users::add(calls);
 }
 
-/// ACLs name principals, so people write `User:alice` elsewhere too. That would be another user.
+/// Refuses a name such as `User:alice`, which would be another user. A cluster of Kafka would accept it.
 fn check_user(name: &str) -> Outcome<()> {
-    match name.strip_prefix("User:") {
-        Some(name) => Err(Failure::bad(format!("Give the name alone: {name}"))),
-        None => Ok(()),
-    }
+    check_new_user(name).map_err(refusal)
+}
+
+fn refusal(why: NoEffect) -> Failure {
+    Failure { remedy: why.remedy, ..Failure::bad(why.message) }
 }

@@ -48,6 +48,8 @@ async fn set(session: Arc<Session>, QuotaChange { quota, was }: QuotaChange) -> 
     for (kind, name) in &quota.entity {
         let name = name.as_deref();
         entity = match kind.as_str() {
+            // A quota that is stored under a wrong name must stay removable.
+            "user" if quota.limits.values().all(Option::is_none) => entity.user(name),
             "user" => name.map_or(Ok(()), check_user).map(|()| entity.user(name))?,
             "client-id" => entity.client_id(name),
             "ip" => entity.ip(name),

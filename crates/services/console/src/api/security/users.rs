@@ -5,15 +5,21 @@ use crate::api::changes::until_shown;
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
+use axum::http::StatusCode;
 use headwater_client::admin::ScramHash;
 use headwater_operations::access;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use tokio::sync::Mutex;
 use ts_rs::TS;
 
 /// The default of `headwater user set`.
 const ITERATIONS: u32 = 4096;
 const PASSWORD_BYTES_MAX: usize = 4096;
+
+/// Kafka's request for a password also replaces one. So the console creates one user at a time, and waits until the
+/// brokers list it.
+static CREATING: Mutex<()> = Mutex::const_new(());
 
 #[derive(Serialize, TS)]
 struct ScramUser {
@@ -25,6 +31,9 @@ struct ScramUser {
 struct NewPassword {
     name: String,
     password: String,
+    /// If true, the user must not exist yet.
+    #[ts(optional)]
+    is_new: Option<bool>,
 }
 
 pub(super) fn add(calls: &mut Calls) {
@@ -40,7 +49,8 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<ScramUser>> {
     Ok(users.collect())
 }
 
-async fn set(session: Arc<Session>, NewPassword { name, password }: NewPassword) -> Outcome<()> {
+async fn set(session: Arc<Session>, given: NewPassword) -> Outcome<()> {
+    let NewPassword { name, password, is_new } = given;
     check_user(&name)?;
     // A client's settings drop the blanks around a value, so nobody could log in with such a password.
     let is_line = password == password.trim() && !password.contains(char::is_control);
@@ -49,6 +59,13 @@ async fn set(session: Arc<Session>, NewPassword { name, password }: NewPassword)
             "A password is one line of 1 to {PASSWORD_BYTES_MAX} bytes, without leading or trailing spaces"
         );
         return Err(Failure::bad(rule));
+    }
+    let is_new = is_new == Some(true);
+    let _turn = if is_new { Some(CREATING.lock().await) } else { None };
+    if is_new && session.admin.describe_scram_users().await?.contains_key(&name) {
+        let message = format!("The user {name} exists already");
+        return Err(Failure::new(StatusCode::CONFLICT, message)
+            .remedy("Nothing was saved. Choose another name, or use Set password."));
     }
     for hash in ScramHash::ALL {
         session.admin.set_scram_password(&name, hash, &password, ITERATIONS).await?;

@@ -9,6 +9,14 @@ import { STARTS, type View } from "./query";
 
 const HOUR_MS = 3_600_000;
 
+/** The milliseconds of a typed time, or NaN. `Date` alone would take 31 February for 3 March. */
+function parseTime(text: string): number {
+  const typed = text.trim().replace(/^([\d-]+)$/, "$1 00:00").replace(" ", "T");
+  const day = /^\d{4}-\d\d-\d\d/.exec(typed)?.[0];
+  const midnight = new Date(`${day}T00:00Z`);
+  return day && midnight.toJSON()?.startsWith(day) ? new Date(typed).getTime() : NaN;
+}
+
 export const partitionOptions = (partitions: number, none: string): [string, string][] => [
   ["", none],
   ...Array.from({ length: partitions }, (_, index): [string, string] => [String(index), String(index)]),
@@ -24,10 +32,10 @@ export function Controls({ topic, view, partitions, apply }: { topic: string; vi
   useLayoutEffect(() => setFilter(view.filter), [view.filter]);
   useLayoutEffect(() => setAt(shownAt), [shownAt]);
   const change = (changes: Partial<View>): void => {
-    const typed = view.from === "time" ? String(new Date(at.trim().replace(/^([\d-]+)$/, "$1 00:00").replace(" ", "T")).getTime()) : at.trim();
+    const typed = view.from === "time" ? String(parseTime(at)) : at.trim();
     const next = { ...view, filter, at: typed, page: "", ...changes };
     const isWrong = !/^\d{0,19}$/.test(next.at);
-    setError(!isWrong ? undefined : view.from === "time" ? "Use the format 2030-01-31 14:30." : "Enter a whole number.");
+    setError(!isWrong ? undefined : view.from === "time" ? "Enter a date that exists, in the format 2030-01-31 14:30." : "Enter a whole number.");
     if (!isWrong) apply(next);
   };
   const start = (from: string): void => change({ from, at: from === "time" ? String(Math.floor(Date.now() / 1000) * 1000 - HOUR_MS) : from === "offset" ? "0" : "" });

@@ -51,7 +51,7 @@ function Password({ user, taken = [] }: { user?: string; taken?: string[] }): JS
   const [again, setAgain] = useState("");
   const isTaken = taken.includes(name);
   const run = async (): Promise<string> => {
-    await call("users.set", { name, password });
+    await call("users.set", { name, password, is_new: !user });
     return user ? `${name} has a new password.` : `Created user ${name}.`;
   };
   return (
@@ -72,7 +72,7 @@ function Delete({ name }: { name: string }): JSX.Element {
   };
   return (
     <Form submit="Delete" confirm={name} command={command("user", "delete", ...plain(name))} run={run}>
-      <p>The user can no longer log in. Its open connections, its ACLs and its quotas stay.</p>
+      <p>The user loses its connections and its delegation tokens. Its ACLs and its quotas stay.</p>
     </Form>
   );
 }
