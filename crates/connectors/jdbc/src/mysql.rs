@@ -50,6 +50,10 @@ pub(crate) fn target(
         Some((_, mode)) => mode.parse().map_err(|error| format!("{error}"))?,
         None => legacy_mode(driver, given)?,
     };
+    // `useSSL=true` asks for TLS, so it waives no check.
+    target.is_ssl_mode_given = first(given, &["sslMode"]).is_some()
+        || target.ssl_mode >= SslMode::Required
+        || flag(given, "useSSL")? == Some(false);
     (target.truststore, target.keystore) = (store(given, TRUSTSTORE)?, store(given, KEYSTORE)?);
     if driver == "mariadb" {
         (target.names.truststore, target.names.keystore) = ("serverSslCert", "keyStore");

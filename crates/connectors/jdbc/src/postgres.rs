@@ -9,11 +9,12 @@ pub(crate) fn target(address: Address<'_>, given: &Options) -> Result<Target, St
     let mut target =
         Target::new(address.host, address.port.unwrap_or(5432), database, address.user);
     let has_mode = given.contains_key("sslmode");
+    target.is_ssl_mode_given = has_mode;
     for (name, value) in given.clone() {
         match (name.as_str(), value.as_str()) {
             ("password", _) => target.password = Some(value),
             ("ssl", _) if !has_mode && !value.eq_ignore_ascii_case("false") => {
-                target.ssl_mode = SslMode::VerifyFull;
+                (target.ssl_mode, target.is_ssl_mode_given) = (SslMode::VerifyFull, true);
             }
             ("sslmode", _) => {
                 target.ssl_mode = value.parse().map_err(|error| format!("{error}"))?

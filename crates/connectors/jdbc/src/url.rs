@@ -177,6 +177,26 @@ mod tests {
     }
 
     #[test]
+    fn only_an_option_that_names_a_mode_counts_for_a_public_address() {
+        for (url, expected) in [
+            ("postgresql://db/x?sslrootcert=ca.pem", false),
+            ("postgresql://db/x?sslmode=prefer", true),
+            ("mysql://db/x?useSSL=true", false),
+            ("mysql://db/x?useSSL=false", true),
+            ("mysql://db/x?requireSSL=true", true),
+            ("mysql://db/x?sslMode=PREFERRED", true),
+            ("mariadb://db/x", false),
+            ("mariadb://db/x?sslMode=disable", true),
+        ] {
+            let is_given = match read(&format!("jdbc:{url}")).unwrap().target {
+                Target::Postgres(target) => target.is_ssl_mode_given,
+                Target::Mysql(target) => target.is_ssl_mode_given,
+            };
+            assert_eq!(is_given, expected, "{url}");
+        }
+    }
+
+    #[test]
     fn mysqls_options_reach_the_target() {
         let target = mysql(
             "jdbc:mysql://db/a%20b?password=%26&connectTimeout=1500&sslMode=VERIFY_CA\

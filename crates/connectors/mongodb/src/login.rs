@@ -11,6 +11,8 @@ pub const NO_STORES: &str =
 /// It has no `Debug`, because it holds a password.
 pub struct Login {
     pub parsed: ConnectionString,
+    /// A setting outside the connection string allows a connection without TLS.
+    pub(crate) allows_plain: bool,
     /// The options that only tune the Java driver.
     dropped: Vec<&'static str>,
 }
@@ -61,7 +63,7 @@ impl Login {
         use AuthMechanism::{MongoDbX509, Plain, ScramSha1, ScramSha256};
         match parsed.credential.as_ref().and_then(|it| it.mechanism.as_ref()) {
             None | Some(ScramSha1 | ScramSha256 | MongoDbX509 | Plain) => {
-                Ok(Self { parsed, dropped })
+                Ok(Self { parsed, allows_plain: false, dropped })
             }
             _ => Err(refuse(
                 "authMechanism must be SCRAM-SHA-256, SCRAM-SHA-1, MONGODB-X509 or PLAIN",

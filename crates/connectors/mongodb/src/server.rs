@@ -1,6 +1,7 @@
 //! Commands and cursors on raw bytes, and the class of each of the server's errors.
 
 use crate::login::Login;
+use crate::tls;
 use futures_util::StreamExt;
 use headwater_connector::Error;
 use mongodb::bson::{Document, RawDocument, RawDocumentBuf, Timestamp, doc};
@@ -159,10 +160,22 @@ impl Server {
         options.app_name.get_or_insert_with(|| "headwater".to_owned());
         let preference = options.selection_criteria.clone();
         let preference = preference.unwrap_or(ReadPreference::Primary.into());
+        let has_no_mode = options.tls.is_none() && !login.allows_plain;
+        let is_public = has_no_mode && tls::choose(&mut options).await?;
+        let is_direct = options.direct_connection == Some(true);
         let client = Client::with_options(options)?;
         let mut server =
             Self { client, preference, replica_set: None, is_sharded: false, can_split: false };
-        let hello = server.command("admin", doc! {"hello": 1}).await?;
+        let hello = match server.command("admin", doc! {"hello": 1}).await {
+            // The driver reports a failure of TLS as a server that is not available.
+            Err(Fault::Other(error)) if is_public && error.is_transient() => {
+                return Err(Error::transient(format!("{error}; {}", tls::PUBLIC)).into());
+            }
+            outcome => outcome?,
+        };
+        if has_no_mode && !is_public && !is_direct {
+            tls::check_members(&hello).await?;
+        }
         server.replica_set = hello.get_str("setName").ok().map(str::to_owned);
         server.is_sharded = hello.get_str("msg").ok() == Some("isdbgrid");
         server.can_split = hello.get_i32("maxWireVersion").unwrap_or(0) >= SPLITTING_WIRE_VERSION;

@@ -23,7 +23,11 @@ const USER: Setting =
 const PASSWORD: Setting = Setting::new("mongodb.password", Kind::Password, "That user's password.");
 const AUTH_SOURCE: Setting =
     Setting::text("mongodb.authsource", "The database that has that user.").or("admin");
-const TLS: Setting = Setting::flag("mongodb.ssl.enabled", "Connects with TLS.");
+const TLS: Setting = Setting::new(
+    "mongodb.ssl.enabled",
+    Kind::Boolean,
+    "Connects with TLS. By default, only a public address gets TLS.",
+);
 const CONNECT_TIMEOUT: Setting =
     millis("mongodb.connect.timeout.ms", "A connection may take so long to open.").or("10000");
 const SELECTION_TIMEOUT: Setting =
@@ -75,6 +79,7 @@ pub fn login(settings: &Settings) -> Result<Login, Finding> {
             credential.source.get_or_insert_with(|| settings.text(AUTH_SOURCE).to_owned());
         }
     }
+    login.allows_plain = settings.get(TLS) == Some("false");
     if settings.flag(TLS)
         && matches!(
             login.parsed.tls.get_or_insert(Tls::Enabled(TlsOptions::default())),

@@ -42,8 +42,9 @@ pub struct Wire {
 impl Wire {
     /// Logs in. The caller sets the time limit.
     pub async fn open(target: &Target) -> Result<Self, Fault> {
-        let tls = Tls::new(target).map_err(Error::fatal)?;
         let socket = TcpStream::connect((target.host.as_str(), target.port)).await?;
+        let target = &target.at(socket.peer_addr()?.ip());
+        let tls = Tls::new(target).map_err(Error::fatal)?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(target.keepalive))?;
@@ -53,7 +54,7 @@ impl Wire {
         let greeting: HandshakePacket<'_> = ParseBuf(&greeting).parse(())?;
         let offers_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
         if !offers_tls && !tls.is_optional {
-            return Err(mysql_async::Error::from(DriverError::NoClientSslFlagFromServer).into());
+            return Err(target.explain(DriverError::NoClientSslFlagFromServer.into()));
         }
         let connector = tls.connector()?.filter(|_| offers_tls);
         let mut capabilities = CapabilityFlags::CLIENT_LONG_PASSWORD

@@ -5,7 +5,7 @@
 use crate::fields::{Cell, Fields, malformed};
 use bytes::{Buf, BufMut, BytesMut};
 use headwater_connector::Error;
-use headwater_postgres::{SslMode, Stream, Target, classify_state};
+use headwater_postgres::{Stream, Target, classify_io, classify_state};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
@@ -34,7 +34,7 @@ pub(crate) fn has_state(error: &Error, state: &str) -> bool {
 }
 
 fn broken(error: io::Error) -> Error {
-    Error::transient(format!("the connection to PostgreSQL failed: {error}"))
+    classify_io(&error)
 }
 
 /// A row of a query's answer.
@@ -190,17 +190,16 @@ impl Wire {
         replicates: bool,
     ) -> Result<Self, Error> {
         let attempts = async {
-            match Self::log_in(target, replicates).await {
-                // pg_hba.conf may allow this login only without TLS.
-                Err(refusal)
-                    if matches!(target.ssl_mode, SslMode::Allow | SslMode::Prefer)
-                        && target.ssl_root_cert.is_none()
-                        && has_state(&refusal, "28000") =>
-                {
-                    let mut plain = target.clone();
-                    plain.ssl_mode = SslMode::Disable;
-                    Self::log_in(&plain, replicates).await.map_err(|_| refusal)
+            let refusal = match Self::log_in(target, target.stream().await?, replicates).await {
+                Err(refusal) if target.ssl_root_cert.is_none() && has_state(&refusal, "28000") => {
+                    refusal
                 }
+                outcome => return outcome,
+            };
+            // pg_hba.conf may allow this login only without TLS.
+            let Some(stream) = target.plain_stream().await? else { return Err(refusal) };
+            match Self::log_in(target, stream, replicates).await {
+                Err(error) if has_state(&error, "") => Err(refusal),
                 outcome => outcome,
             }
         };
@@ -215,8 +214,8 @@ impl Wire {
         Ok(wire)
     }
 
-    async fn log_in(target: &Target, replicates: bool) -> Result<Self, Error> {
-        let (socket, writer) = tokio::io::split(target.stream().await?);
+    async fn log_in(target: &Target, stream: Stream, replicates: bool) -> Result<Self, Error> {
+        let (socket, writer) = tokio::io::split(stream);
         let (mut reader, mut writer) = (Reader { socket, buffer: BytesMut::new() }, Writer(writer));
         let parameters = [
             ("user", target.user.as_str()),

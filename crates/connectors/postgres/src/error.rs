@@ -1,5 +1,6 @@
 //! Tells the errors that may pass from those that need a person, and adds the cure.
 
+use crate::guard::ClearPassword;
 use headwater_connector::Error;
 use std::error::Error as _;
 use std::io;
@@ -9,16 +10,24 @@ pub fn classify(error: &tokio_postgres::Error) -> Error {
     if let Some(of_server) = error.as_db_error() {
         return classify_state(of_server.code().code(), of_server.message());
     }
+    if let Some(cause) = error.source().and_then(|it| it.downcast_ref()) {
+        return classify_io(cause);
+    }
     match error.source() {
         Some(cause) if cause.to_string() == "password missing" => Error::fatal(
             "PostgreSQL asks for a password: set the password in the connector's config",
         ),
-        Some(cause) if cause.is::<io::Error>() => {
-            Error::transient(format_args!("the connection to PostgreSQL failed: {cause}"))
-        }
         Some(cause) => Error::fatal(format_args!("PostgreSQL: {error}: {cause}")),
         None if error.is_closed() => Error::transient("the connection to PostgreSQL was closed"),
         None => Error::fatal(format_args!("PostgreSQL: {error}")),
+    }
+}
+
+/// The error of a connector for an error of a [`Stream`](crate::Stream).
+pub fn classify_io(error: &io::Error) -> Error {
+    match error.get_ref() {
+        Some(cause) if cause.is::<ClearPassword>() => Error::fatal(cause),
+        _ => Error::transient(format_args!("the connection to PostgreSQL failed: {error}")),
     }
 }
 

@@ -13,12 +13,13 @@
 //! ```
 
 mod error;
+mod guard;
 mod quote;
 mod target;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
 
-pub use error::{classify, classify_state};
+pub use error::{classify, classify_io, classify_state};
 pub use quote::{quote_name, quote_text};
 pub use target::{Socket, SslMode, Stream, Target};

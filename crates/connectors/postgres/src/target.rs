@@ -1,9 +1,12 @@
 //! A server's address and login, and the way to a connection.
 
+use crate::guard::{ClearPassword, Guarded};
 use crate::{classify, tls};
 use headwater_connector::Error;
+use headwater_connector::internal::is_public;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,6 +90,10 @@ pub struct Target {
     pub password: Option<String>,
     /// Whether the connection has TLS, and which checks.
     pub ssl_mode: SslMode,
+    /// The config names the mode. Otherwise a public address needs `verify-full`, and no password is sent in clear text.
+    pub is_ssl_mode_given: bool,
+    /// The connector's name for the mode. Errors use it.
+    pub ssl_mode_setting: &'static str,
     /// The file with the trusted certificates. Without it, `verify-full` trusts those of the system.
     pub ssl_root_cert: Option<String>,
     /// The file with the client's certificate, in PEM or DER.
@@ -104,7 +111,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// A target without password, with `sslmode=prefer`.
+    /// A target without password and without a given TLS mode.
     pub fn new(
         host: impl Into<String>,
         port: u16,
@@ -118,6 +125,8 @@ impl Target {
             user: user.into(),
             password: None,
             ssl_mode: SslMode::default(),
+            is_ssl_mode_given: false,
+            ssl_mode_setting: "sslmode",
             ssl_root_cert: None,
             ssl_cert: None,
             ssl_key: None,
@@ -141,11 +150,13 @@ impl Target {
             };
             // pg_hba.conf may allow this login only without TLS.
             if has_tls
-                && self.ssl_mode < SslMode::Require
                 && refusal.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
-                && let Ok(client) = self.log_in(Box::new(self.socket().await?)).await
+                && let Some(stream) = self.plain_stream().await?
             {
-                return Ok(client);
+                match self.log_in(stream).await {
+                    Err(error) if error.as_db_error().is_some() => {}
+                    outcome => return outcome.map_err(|error| classify(&error)),
+                }
             }
             Err(classify(&refusal))
         })
@@ -160,6 +171,42 @@ impl Target {
         Ok(self.in_time(self.negotiate()).await?.0)
     }
 
+    /// A socket without TLS, if the mode and the server's address allow that. The caller sets the time limit.
+    ///
+    /// # Errors
+    /// The server cannot be reached, which is transient.
+    pub async fn plain_stream(&self) -> Result<Option<Stream>, Error> {
+        if !self.allows_plain() {
+            return Ok(None);
+        }
+        let (socket, address) = self.socket().await?;
+        Ok(self.at(address).allows_plain().then(|| self.guard(socket)))
+    }
+
+    /// The target with the mode that counts for a server at this address.
+    fn at(&self, address: IpAddr) -> Self {
+        let mut target = self.clone();
+        if !self.is_ssl_mode_given && is_public(address) {
+            target.ssl_mode = SslMode::VerifyFull;
+        }
+        target
+    }
+
+    fn allows_plain(&self) -> bool {
+        self.ssl_mode == SslMode::Disable
+            || (self.ssl_mode < SslMode::Require && self.ssl_root_cert.as_deref() != Some("system"))
+    }
+
+    fn guard(&self, socket: TcpStream) -> Stream {
+        match &self.password {
+            Some(password) if !self.is_ssl_mode_given => {
+                let refusal = ClearPassword { setting: self.ssl_mode_setting };
+                Box::new(Guarded { socket, password: password.clone(), refusal })
+            }
+            _ => Box::new(socket),
+        }
+    }
+
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let late = |_| Err(self.unreachable(&io::ErrorKind::TimedOut.into()));
         tokio::time::timeout(self.connect_timeout, work).await.unwrap_or_else(late)
@@ -172,31 +219,54 @@ impl Target {
         ))
     }
 
-    async fn socket(&self) -> Result<TcpStream, Error> {
+    /// A new socket, and the address that it has reached.
+    async fn socket(&self) -> Result<(TcpStream, IpAddr), Error> {
         let open = async {
             let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
             socket.set_nodelay(true)?;
             let probes = TcpKeepalive::new().with_time(KEEPALIVE_IDLE);
             SockRef::from(&socket).set_tcp_keepalive(&probes.with_interval(KEEPALIVE_INTERVAL))?;
-            io::Result::Ok(socket)
+            let address = socket.peer_addr()?.ip();
+            io::Result::Ok((socket, address))
         };
         open.await.map_err(|error| self.unreachable(&error))
     }
 
     /// The socket, and whether it has TLS.
     async fn negotiate(&self) -> Result<(Stream, bool), Error> {
-        if self.ssl_mode == SslMode::Disable {
-            return Ok((Box::new(self.socket().await?), false));
+        let (socket, address) = self.socket().await?;
+        self.negotiate_at(socket, address).await
+    }
+
+    async fn negotiate_at(
+        &self,
+        socket: TcpStream,
+        address: IpAddr,
+    ) -> Result<(Stream, bool), Error> {
+        let target = self.at(address);
+        match target.start_tls(socket).await {
+            Err(error) if !error.is_transient() && target.ssl_mode != self.ssl_mode => {
+                Err(Error::fatal(format_args!(
+                    "{error}; the public address {address} needs verified TLS unless a mode is given, and \
+                     {}=prefer connects without checks",
+                    self.ssl_mode_setting
+                )))
+            }
+            outcome => outcome,
         }
-        let is_optional =
-            self.ssl_mode < SslMode::Require && self.ssl_root_cert.as_deref() != Some("system");
+    }
+
+    async fn start_tls(&self, mut socket: TcpStream) -> Result<(Stream, bool), Error> {
+        if self.ssl_mode == SslMode::Disable {
+            return Ok((self.guard(socket), false));
+        }
+        let is_optional = self.allows_plain();
         let connector = TlsConnector::from(Arc::new(tls::config(self)?));
-        let mut socket = self.socket().await?;
         socket.write_all(&SSL_REQUEST).await.map_err(|error| self.unreachable(&error))?;
         // Only one byte is read, so that no later byte passes as if it were encrypted.
         match socket.read_u8().await.map_err(|error| self.unreachable(&error))? {
             b'S' => {}
-            b'N' if is_optional => return Ok((Box::new(socket), false)),
+            b'N' if is_optional => return Ok((self.guard(socket), false)),
             b'N' => {
                 return Err(Error::fatal(
                     "PostgreSQL offers no TLS, and sslmode demands it: set ssl=on in the server",
@@ -215,13 +285,16 @@ impl Target {
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
             connector.connect(name, socket).await
         };
-        match shake.await {
-            Ok(stream) => Ok((Box::new(stream), true)),
+        let error = match shake.await {
+            Ok(stream) => return Ok((Box::new(stream), true)),
             Err(error) if error.kind() != io::ErrorKind::InvalidData => {
-                Err(self.unreachable(&error))
+                return Err(self.unreachable(&error));
             }
-            Err(_) if is_optional => Ok((Box::new(self.socket().await?), false)),
-            Err(error) => Err(Error::fatal(format_args!(
+            Err(error) => error,
+        };
+        match self.plain_stream().await? {
+            Some(stream) => Ok((stream, false)),
+            None => Err(Error::fatal(format_args!(
                 "TLS with PostgreSQL at {} failed ({error}): check sslrootcert, and that the server's certificate names this host",
                 self.host
             ))),
@@ -252,5 +325,98 @@ impl fmt::Debug for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { user, host, port, database, ssl_mode, .. } = self;
         write!(f, "{user}@{host}:{port}/{database} ({ssl_mode:?})")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_security::issue::Authority;
+    use rustls::ServerConfig;
+    use rustls::pki_types::pem::PemObject;
+    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+    use std::time::SystemTime;
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    async fn listen(mode: Option<SslMode>) -> (TcpListener, Target) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut target = Target::new("127.0.0.1", listener.local_addr().unwrap().port(), "d", "u");
+        (target.ssl_mode, target.is_ssl_mode_given) = (mode.unwrap_or_default(), mode.is_some());
+        target.password = Some("hunter2".to_owned());
+        (listener, target)
+    }
+
+    async fn answer(listener: &TcpListener, byte: u8) -> TcpStream {
+        let mut socket = listener.accept().await.unwrap().0;
+        socket.read_exact(&mut [0; SSL_REQUEST.len()]).await.unwrap();
+        socket.write_u8(byte).await.unwrap();
+        socket
+    }
+
+    fn untrusted_server() -> TlsAcceptor {
+        let issued = Authority::new("ours", SystemTime::now()).unwrap().issue("db", &[]).unwrap();
+        let chain = vec![CertificateDer::from_pem_slice(issued.certificate().as_bytes()).unwrap()];
+        let key = PrivateKeyDer::from_pem_slice(issued.key().as_bytes()).unwrap();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let builder = ServerConfig::builder_with_provider(provider);
+        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        TlsAcceptor::from(Arc::new(builder.with_single_cert(chain, key).unwrap()))
+    }
+
+    /// Each socket is on loopback, and only the address that decides differs.
+    #[tokio::test]
+    async fn a_public_address_needs_verified_tls_unless_a_mode_is_given() {
+        let cases = [
+            ("203.0.113.1", None, false),
+            ("203.0.113.1", Some(SslMode::Prefer), true),
+            ("10.0.0.1", None, true),
+        ];
+        for ((address, mode, is_accepted), offers_tls) in
+            cases.into_iter().flat_map(|it| [(it, false), (it, true)])
+        {
+            let (listener, target) = listen(mode).await;
+            let server = async {
+                let socket = answer(&listener, if offers_tls { b'S' } else { b'N' }).await;
+                if offers_tls {
+                    drop(untrusted_server().accept(socket).await);
+                }
+            };
+            let (socket, _) = target.socket().await.unwrap();
+            let outcome = tokio::select! {
+                outcome = target.negotiate_at(socket, address.parse().unwrap()) => outcome,
+                () = async { server.await; std::future::pending().await } => unreachable!(),
+            };
+            match outcome {
+                Ok((_, has_tls)) => assert!(is_accepted && has_tls == offers_tls, "{address}"),
+                Err(error) => {
+                    assert!(
+                        !is_accepted && error.to_string().contains("sslmode=prefer"),
+                        "{error}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_password_is_sent_in_clear_text_only_with_a_given_mode() {
+        for mode in [None, Some(SslMode::Prefer)] {
+            let (listener, target) = listen(mode).await;
+            let server = async {
+                let mut socket = answer(&listener, b'N').await;
+                let length = socket.read_u32().await.unwrap() as usize;
+                socket.read_exact(&mut vec![0; length - 4]).await.unwrap();
+                socket.write_all(b"R\0\0\0\x08\0\0\0\x03").await.unwrap();
+                let mut sent = Vec::new();
+                socket.take(13).read_to_end(&mut sent).await.unwrap();
+                sent
+            };
+            let (outcome, sent) = tokio::join!(target.connect(), server);
+            assert_eq!(sent.ends_with(b"hunter2\0"), mode.is_some());
+            let error = outcome.unwrap_err();
+            let is_refused = !error.is_transient() && error.to_string().contains("sslmode=disable");
+            assert_eq!(is_refused, mode.is_none(), "{error}");
+        }
     }
 }

@@ -36,6 +36,13 @@ impl Servers {
         }
         let client = ServiceClient::from_settings(&urls.join(","), tls);
         let client = client.map_err(|error| Finding::new(URL.name, error))?;
+        let is_plain_unasked =
+            client.url().starts_with("http:") && urls.iter().any(|url| !url.contains("://"));
+        if is_plain_unasked && settings.get(PASSWORD).is_some() {
+            let remedy = "the password would travel in clear text: begin each URL with https://, or with http:// to \
+                send it anyway";
+            return Err(Finding::new(URL.name, remedy));
+        }
         let login = match (settings.get(USER), settings.get(PASSWORD)) {
             (Some(user), Some(password)) => {
                 Some(Authorization::basic(format!("{user}:{password}")))

@@ -155,12 +155,21 @@ async fn the_older_logins_check_the_password() {
         .run("create role md5 login superuser password 'a'; create role plain login superuser password 'a'")
         .await;
     database.server.stop();
-    let rules = "host all md5 127.0.0.1/32 md5\nhost all plain,postgres 127.0.0.1/32 password\n";
+    let rules = "host all md5,postgres 127.0.0.1/32 md5\nhost all plain 127.0.0.1/32 password\n";
     std::fs::write(database.server.data_folder().join("pg_hba.conf"), rules).unwrap();
     database.start_again().await;
+    let without_mode =
+        |user| database.worker(&[("database.user", user), ("database.password", "a")]);
+    assert_eq!(without_mode("md5").validate().await, [""; 0]);
+    assert_says(
+        &without_mode("plain").failure().await,
+        &["clear text", "database.sslmode=disable"],
+    );
     for user in ["md5", "plain"] {
-        let login =
-            |password| database.worker(&[("database.user", user), ("database.password", password)]);
+        let mode = ("database.sslmode", "disable");
+        let login = |password| {
+            database.worker(&[("database.user", user), ("database.password", password), mode])
+        };
         assert_eq!(login("a").validate().await, [""; 0]);
         assert_says(&login("b").failure().await, &["correct the user or the password"]);
         assert_says(&login("").failure().await, &["set database.password"]);

@@ -161,6 +161,7 @@ async fn validation_logs_in_and_refuses_what_it_cannot_honour() {
         (&url, "connection.username=v connection.password=hunter2", "status 401"),
         (&url, "connection.password=hunter2", "together with"),
         (&with_user, "", "connection.username"),
+        (&url.replace("http://", ""), LOGIN, "clear text"),
         (&url, "elastic.security.protocol=SSL", "asks for TLS"),
         (&secure, "elastic.https.ssl.truststore.location=missing.jks", "missing.jks"),
         (&secure, "connection.ssl.truststore.location=missing.jks", "missing.jks"),
