@@ -5,7 +5,7 @@ use headwater_connector::{Finding, Setting, Settings};
 
 /// Expressions that match a whole name, in any case.
 #[derive(Debug, Default)]
-pub struct Patterns(Vec<Pattern>);
+pub struct Patterns(Vec<(String, Pattern)>);
 
 impl Patterns {
     /// Reads the expressions between commas. `\,` is a comma within an expression.
@@ -14,8 +14,10 @@ impl Patterns {
         let texts = list.split(',').map(str::trim).filter(|text| !text.is_empty());
         let compile = |text: &str| {
             let text = text.replace('\0', ",");
-            Pattern::whole_in_any_case(&text)
-                .map_err(|reason| Finding::new(setting, format!("'{text}': {reason}")))
+            match Pattern::whole_in_any_case(&text) {
+                Ok(pattern) => Ok((text, pattern)),
+                Err(reason) => Err(Finding::new(setting, format!("'{text}': {reason}"))),
+            }
         };
         texts.map(compile).collect::<Result<_, _>>().map(Self)
     }
@@ -25,20 +27,25 @@ impl Patterns {
     }
 
     pub fn matches(&self, name: &str) -> bool {
-        self.0.iter().any(|it| it.matches(name))
+        self.0.iter().any(|(_, it)| it.matches(name))
     }
 
     /// For lists that hide data. See [`Pattern::may_match`].
     pub(crate) fn may_match(&self, name: &str) -> bool {
-        self.0.iter().any(|it| it.may_match(name))
+        self.0.iter().any(|(_, it)| it.may_match(name))
+    }
+
+    /// Each expression after its text.
+    pub(crate) fn expressions(&self) -> &[(String, Pattern)] {
+        &self.0
     }
 }
 
 /// An include list or an exclude list.
 #[derive(Debug)]
 pub struct Filter {
-    include: Patterns,
-    exclude: Patterns,
+    pub(crate) include: Patterns,
+    pub(crate) exclude: Patterns,
 }
 
 impl Filter {

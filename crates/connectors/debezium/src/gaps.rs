@@ -228,6 +228,7 @@ pub fn load_field<T>(
 /// Checks the gaps and the keys' schemas in an offset that a person wants to store.
 pub fn check_offset(offset: &Json) -> Result<(), Error> {
     crate::keys::check_offset(offset)?;
+    crate::key_hashes::KeyHashes::load(Some(offset))?;
     Gaps::load(Some(offset)).map(drop)
 }
 

@@ -24,6 +24,7 @@
 //! - It stores its position in the database's log before its first record, in Kafka or in a replication slot.
 //! - It never skips a gap by starting at "now".
 //! - A row of a snapshot never follows a newer change of that row.
+//! - No part of a record or an offset has the value of a hidden column.
 //! - A row stays in its partition when the schema of its key changes.
 //! - It names each table that has a change which no record can show, unless a snapshot is about to repair it.
 //! - It does not know the worker.
@@ -31,7 +32,9 @@
 pub mod envelope;
 pub mod filter;
 pub mod gaps;
+pub mod hiding;
 pub mod incremental;
+pub mod key_hashes;
 pub mod keys;
 pub mod mask;
 pub mod modes;

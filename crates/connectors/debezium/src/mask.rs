@@ -4,7 +4,7 @@ use crate::filter::Patterns;
 use crate::settings::{HASH, MASK, TRUNCATE};
 use bytestring::ByteString;
 use headwater_connector::{Finding, Setting, Settings};
-use headwater_formats::Value;
+use headwater_formats::{Schema, Type, Value};
 use sha2::Digest;
 
 /// The most asterisks that a mask may have.
@@ -19,7 +19,17 @@ pub enum Mask {
 }
 
 /// All masks of a connector. The first one that matches counts, and truncation comes last.
-pub struct Masks(Vec<(Patterns, Mask)>);
+pub struct Masks(pub(crate) Vec<Rule>);
+
+/// One setting with a mask.
+pub(crate) struct Rule {
+    /// The name may hold a salt, so it belongs in no status or log.
+    pub setting: String,
+    /// The setting's value.
+    pub list: String,
+    pub columns: Patterns,
+    pub mask: Mask,
+}
 
 impl Masks {
     pub fn new(settings: &Settings) -> Result<Self, Finding> {
@@ -28,7 +38,8 @@ impl Masks {
             settings.each(setting).try_for_each(|(star, list)| {
                 let name = setting.name.replace('*', star);
                 let mask = parse(star).ok_or_else(|| Finding::new(&name, rule))?;
-                masks.push((Patterns::parse(&name, list)?, mask));
+                let columns = Patterns::parse(&name, list)?;
+                masks.push(Rule { setting: name, list: list.to_owned(), columns, mask });
                 Ok::<(), Finding>(())
             })
         };
@@ -54,7 +65,15 @@ impl Masks {
 
     /// The mask of the column with this full name.
     pub fn find(&self, column: &str) -> Option<&Mask> {
-        self.0.iter().find(|(patterns, _)| patterns.may_match(column)).map(|(_, mask)| mask)
+        self.0.iter().find(|it| it.columns.may_match(column)).map(|it| &it.mask)
+    }
+}
+
+/// Whether a truncation applies to a column with this schema.
+pub fn can_truncate(schema: &Schema) -> bool {
+    match schema.name() {
+        None => matches!(schema.kind(), Type::String | Type::Bytes),
+        Some(name) => name.ends_with(".Json") || name.ends_with(".Xml"),
     }
 }
 

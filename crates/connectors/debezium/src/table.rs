@@ -1,7 +1,8 @@
 //! A table's topic and schemas, and the key and value of a row.
 
+use crate::hiding::{check_key_column, exposed_key};
 use crate::keys::{self, KeySchemas};
-use crate::mask::Mask;
+use crate::mask::{Mask, can_truncate};
 use crate::settings::Common;
 use crate::{optional, required, transaction};
 use bytestring::ByteString;
@@ -17,7 +18,7 @@ pub struct Column<'a> {
     pub length: Option<usize>,
 }
 
-/// The treatment of one column in the value.
+/// The treatment of one column in the value or the key.
 enum Field {
     Hidden,
     Plain,
@@ -29,7 +30,8 @@ pub struct Table {
     pub name: ByteString,
     pub topic: ByteString,
     pub envelope: Schema,
-    key: Option<(Schema, Vec<usize>)>,
+    /// The key's schema, and the place and the treatment of each of its columns.
+    key: Option<(Schema, Vec<(usize, Field)>)>,
     /// The schemas that the key has had, from the oldest on. It is empty until the first change.
     former_keys: Vec<Schema>,
     /// `None` if the value has each column as it is.
@@ -52,10 +54,23 @@ impl Table {
                 .name(common.schema_names.schema(&format!("{topic}.{last}")))
         };
         let (mut row, mut fields) = (record("Value").optional(), Vec::new());
-        for column in columns {
+        let (mut key_schema, mut key_fields) = (record("Key"), Vec::new());
+        for (place, column) in key.iter().filter_map(|place| Some((*place, columns.get(*place)?))) {
+            let (schema, field) =
+                masked_in_key(common, &format!("{name}.{}", column.name), column)?;
+            key_schema = key_schema.field(common.field_names.field(column.name), schema);
+            key_fields.push((place, field));
+        }
+        for (place, column) in columns.iter().enumerate() {
             let full_name = format!("{name}.{}", column.name);
             if common.columns.allows(&full_name) {
-                let (schema, field) = masked(common, &full_name, column)?;
+                let (schema, mut field) = masked(common, &full_name, column)?;
+                // A sink may take its key from the value, so both have the whole hash.
+                if let Field::Masked(_, length) = &mut field
+                    && key.contains(&place)
+                {
+                    *length = None;
+                }
                 row = row.field(common.field_names.field(column.name), schema);
                 fields.push(field);
             } else {
@@ -63,12 +78,6 @@ impl Table {
             }
         }
         let row = row.build().map_err(|error| Error::fatal(format!("table {name}: {error}")))?;
-        let key_schema = key
-            .iter()
-            .filter_map(|index| columns.get(*index))
-            .fold(record("Key"), |key, column| {
-                key.field(common.field_names.field(column.name), column.schema.clone())
-            });
         let envelope = record("Envelope")
             .version(2)
             .field("before", row.clone())
@@ -80,7 +89,7 @@ impl Table {
             .field("ts_us", optional(Type::Int64)?)
             .field("ts_ns", optional(Type::Int64)?)
             .build()?;
-        let key = if key.is_empty() { None } else { Some((key_schema.build()?, key.to_vec())) };
+        let key = if key.is_empty() { None } else { Some((key_schema.build()?, key_fields)) };
         let former_keys = key.as_ref().map(|(schema, _)| keys.note(&name, schema)).transpose()?;
         Ok(Self {
             name: name.into(),
@@ -101,8 +110,9 @@ impl Table {
 
     /// The key of a row, which has a value for each column.
     pub fn key(&self, row: &[Value]) -> Data {
-        let Some((schema, places)) = &self.key else { return Data::NULL };
-        let values = places.iter().filter_map(|place| row.get(*place).cloned());
+        let Some((schema, fields)) = &self.key else { return Data::NULL };
+        let values =
+            fields.iter().filter_map(|(place, field)| self.show(row.get(*place)?.clone(), field));
         Data::new(schema.clone(), Value::Struct(values.collect()))
     }
 
@@ -114,32 +124,55 @@ impl Table {
     /// The row as `before` or `after`.
     pub fn value(&self, row: Vec<Value>) -> Value {
         let Some(fields) = &self.fields else { return Value::Struct(row) };
-        let shown = row.into_iter().zip(fields).filter_map(|(value, field)| match field {
+        let shown =
+            row.into_iter().zip(fields).filter_map(|(value, field)| self.show(value, field));
+        Value::Struct(shown.collect())
+    }
+
+    fn show(&self, value: Value, field: &Field) -> Option<Value> {
+        match field {
             Field::Hidden => None,
             Field::Plain => Some(value),
             Field::Masked(mask, length) => Some(mask.apply(value, *length, &self.placeholder)),
-        });
-        Value::Struct(shown.collect())
+        }
     }
+}
+
+/// Only a whole hash hides a column of the key and still tells the rows apart.
+fn masked_in_key(
+    common: &Common,
+    name: &str,
+    column: &Column<'_>,
+) -> Result<(Schema, Field), Error> {
+    check_key_column(common, name)?;
+    match common.masks.find(name) {
+        Some(mask @ Mask::Hash { .. }) if column.schema.kind() == Type::String => {
+            Ok((plain_text(&column.schema).build()?, Field::Masked(mask.clone(), None)))
+        }
+        Some(Mask::Hash { .. }) => Err(Error::fatal(format!(
+            "the column {name} of the key cannot be hashed, because it is not text: choose another key with \
+             message.key.columns, and put the column in column.exclude.list"
+        ))),
+        Some(Mask::Truncate(count)) if is_cut(column, *count) => {
+            Err(exposed_key(name, "is truncated"))
+        }
+        _ => Ok((column.schema.clone(), Field::Plain)),
+    }
+}
+
+fn is_cut(column: &Column<'_>, count: usize) -> bool {
+    can_truncate(&column.schema) && column.length.is_none_or(|length| length > count)
 }
 
 fn masked(common: &Common, name: &str, column: &Column<'_>) -> Result<(Schema, Field), Error> {
     let schema = &column.schema;
     let is_text = schema.kind() == Type::String;
-    let is_bytes = schema.kind() == Type::Bytes && schema.name().is_none();
     let (builder, mask) = match common.masks.find(name) {
-        Some(mask @ Mask::Truncate(count))
-            if (is_text || is_bytes)
-                && schema.name().is_none()
-                && column.length.is_none_or(|length| length > *count) =>
-        {
-            (schema.to_builder().parameter("truncateLength", count.to_string()), mask)
-        }
-        // JSON and XML lose their type, because a part of one is not valid.
-        Some(mask @ Mask::Truncate(count))
-            if schema.name().is_some_and(|it| it.ends_with(".Json") || it.ends_with(".Xml")) =>
-        {
-            (plain_text(schema).parameter("truncateLength", count.to_string()), mask)
+        Some(mask @ Mask::Truncate(count)) if is_cut(column, *count) => {
+            // JSON and XML lose their type, because a part of one is not valid.
+            let builder =
+                if schema.name().is_some() { plain_text(schema) } else { schema.to_builder() };
+            (builder.parameter("truncateLength", count.to_string()), mask)
         }
         None | Some(Mask::Truncate(_)) => return Ok((schema.clone(), Field::Plain)),
         Some(mask) if is_text => (plain_text(schema).parameter("masked", "true"), mask),
@@ -155,4 +188,69 @@ fn masked(common: &Common, name: &str, column: &Column<'_>) -> Result<(Schema, F
 fn plain_text(schema: &Schema) -> SchemaBuilder {
     let text = SchemaBuilder::new(Type::String).set_optional(schema.is_optional());
     text.default_value(schema.default_value().cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::envelope::{Change, Emitter, Image};
+    use crate::settings::COMMON;
+    use headwater_connector::Settings;
+
+    const HASH: &str = "column.mask.hash.v2.SHA-256.with.salt.pepper";
+
+    fn describe(given: &[(&str, &str)], kind: Type) -> (Common, Result<Table, Error>) {
+        let given = given.iter().chain(&[("topic.prefix", "shop")]);
+        let given = given.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let common = Common::new(&Settings::parse(COMMON, &given).unwrap()).unwrap();
+        let columns = [Column { name: "mail", schema: required(kind).unwrap(), length: Some(8) }];
+        let source = optional(Type::String).unwrap();
+        let table =
+            Table::new((&common, &KeySchemas::default()), ["s", "t"], &columns, &[0], &source);
+        (common, table)
+    }
+
+    #[test]
+    fn a_hashed_key_is_whole_and_in_no_part_of_a_record() {
+        let (common, table) = describe(&[(HASH, "s.t.mail")], Type::String);
+        let table = table.unwrap();
+        let row = |mail: &str| Image {
+            key: Some(table.key(&[mail.into()])),
+            value: table.value(vec![mail.into()]),
+        };
+        let Image { key, value } = row("marker-a");
+        assert_eq!(key.unwrap().value, value);
+        assert!(matches!(value, Value::Struct(it) if it[0].as_str().unwrap().len() == 64));
+        let mut emitter = Emitter::new(&common, "test").unwrap();
+        emitter.change(
+            &table,
+            Change::Update(Some(row("marker-a")), row("marker-b")),
+            Value::Null,
+            None,
+        );
+        assert_eq!(emitter.records.len(), 3, "a delete, its tombstone and an insert");
+        assert!(!format!("{:?}", emitter.records).contains("marker"));
+    }
+
+    #[test]
+    fn a_key_that_cannot_be_hidden_is_refused() {
+        let excluded = ("column.exclude.list", "s.t.mail");
+        for (given, kind, is_refused) in [
+            (&[("column.mask.with.8.chars", "s.t.mail")][..], Type::String, true),
+            (&[("column.truncate.to.7.chars", "s.t.mail")], Type::String, true),
+            (&[("column.truncate.to.8.chars", "s.t.mail")], Type::String, false),
+            (&[("column.truncate.to.1.chars", ".*")], Type::Int32, false),
+            (&[("column.include.list", "s.t.other")], Type::String, true),
+            (&[excluded], Type::Int32, true),
+            (&[excluded, (HASH, "s.t.mail")], Type::String, false),
+            (&[(HASH, "s.t.mail")], Type::Int32, true),
+        ] {
+            let error = describe(given, kind).1.err();
+            assert_eq!(
+                error.is_some_and(|it| it.to_string().contains("message.key.columns")),
+                is_refused,
+                "{given:?}"
+            );
+        }
+    }
 }

@@ -140,6 +140,18 @@ impl<'a> Warnings<'a> {
         self.follow(snapshots);
     }
 
+    /// The table's topic is empty, and gets keys with another hash. A snapshot fills it, unless the settings forbid one.
+    pub fn refill<R>(&self, common: &Common, table: &str, snapshots: &mut Incremental<R>) {
+        if common.is_in_snapshot(table) {
+            let mut shown = self.shown.lock();
+            shown.gaps.recreate(table, now_ms());
+            self.show(&shown);
+            if common.snapshots_after_ddl != Some(false) {
+                snapshots.add(table);
+            }
+        }
+    }
+
     pub fn has_gap(&self, table: &str, cause: Cause) -> bool {
         self.shown.lock().gaps.tables(cause).any(|it| it == table)
     }

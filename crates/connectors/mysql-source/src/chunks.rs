@@ -226,6 +226,8 @@ impl Chunks {
         let mut rows = session.select(&sql, &texts).await?;
         let (places, mut chunk, mut after) =
             (places(definition, &rows.names()), Chunk::new(request), Vec::new());
+        chunk.has_secret_order =
+            key.0.iter().any(|it| task.config.common.withholds(&format!("{name}.{}", it.name)));
         while let Some(mut row) = rows.next().await? {
             if !chunk.is_full() {
                 after = row.split_off(row.len().saturating_sub(key.0.len()));

@@ -11,6 +11,7 @@ use crate::task::Task;
 use crate::{cascades, catalog};
 use headwater_connector::{Error, Json};
 use headwater_debezium::gaps::{Cause, load_field};
+use headwater_debezium::key_hashes;
 use headwater_debezium::keys::is_convertible;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +53,7 @@ impl Gaps {
     pub(crate) fn store(&self, task: &Task<'_>, offset: &mut Json) {
         task.warnings.store_gaps(offset);
         task.keys.store(offset);
+        key_hashes::store(&task.config.common, offset);
         if let Some(members) = offset.as_object_mut().filter(|_| !self.dropped.is_empty()) {
             let names = self.dropped.iter().map(|it| Json::from(it.as_str()));
             let list = Json::from_iter([VERSION.into()].into_iter().chain(names));
@@ -151,9 +153,7 @@ impl Gaps {
         }
         let (common, full) = (&task.config.common, |column: &str| format!("{name}.{column}"));
         let [old_key, new_key] = [alteration.before, alteration.after].map(|definition| {
-            let names: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
-            let custom = common.custom_key(&name.to_string(), &names);
-            let key = if custom.is_empty() { &definition.key } else { &custom };
+            let key = task.key(name, definition);
             Vec::from_iter(key.iter().filter_map(|it| definition.columns.get(*it)))
         });
         let schema = |kind: &Kind| kind.schema(task.config).ok()?.build().ok();

@@ -9,7 +9,6 @@ use crate::task::Task;
 use crate::values::Origin;
 use headwater_connector::Error;
 use headwater_debezium::envelope::Image;
-use headwater_debezium::mask::Mask;
 use headwater_debezium::table::{self, Table};
 use headwater_formats::{SchemaBuilder, Value};
 
@@ -50,9 +49,7 @@ impl Layout {
     ) -> Result<Self, Error> {
         task.note_topic(name, definition);
         let (config, common) = (task.config, &task.config.common);
-        let names: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
-        let custom = common.custom_key(&name.to_string(), &names);
-        let key = if custom.is_empty() { &definition.key } else { &custom };
+        let key = task.key(name, definition);
         let mut used = Vec::new();
         for (place, column) in definition.columns.iter().enumerate() {
             let full_name = format!("{name}.{}", column.name);
@@ -63,12 +60,6 @@ impl Layout {
                 return Err(Error::fatal(format!(
                     "the column {full_name} has an unknown type or character set: put it in column.exclude.list"
                 )));
-            }
-            let mask = common.masks.find(&full_name);
-            if key.contains(&place) && mask.is_some_and(|it| !matches!(it, Mask::Truncate(_))) {
-                task.warn(format!(
-                    "the key has {full_name} without its mask, as Debezium's does: set message.key.columns to hide it"
-                ));
             }
             let is_boolean = column.is_boolean && task.server.shows_width(&column.kind);
             let conversion =

@@ -2,6 +2,7 @@
 
 use crate::catalog::{self, Listed};
 use crate::log::Log;
+use crate::masks;
 use crate::name::Name;
 use crate::position::{FILE_START, Place};
 use crate::server::{self, Server};
@@ -19,6 +20,7 @@ pub(crate) async fn validate(config: &Config) -> Result<Vec<Finding>, Error> {
     let server = Server::read(&mut session).await?;
     let tables = catalog::tables(&mut session, config).await?;
     let mut findings = to_stream(&mut session, config, &server, &tables).await?;
+    findings.extend(masks::validate(&mut session, config, &tables).await?);
     use SnapshotMode::{Never, NoData, Recovery};
     if !matches!(config.snapshot, NoData | Never | Recovery) {
         findings.extend(to_read(&mut session, config, &server, &tables).await?);

@@ -12,7 +12,7 @@ use crate::snapshot::View;
 use crate::store::Carry;
 use crate::tables::Tables;
 use crate::task::Task;
-use crate::{cascades, lookahead, permissions, server, stream};
+use crate::{cascades, lookahead, masks, permissions, server, stream};
 use headwater_connector::{Error, Json, SourceContext};
 use headwater_debezium::envelope::now_nanos;
 use headwater_debezium::incremental::Incremental;
@@ -37,7 +37,7 @@ struct Start<'a> {
 pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<(), Error> {
     let (mode, offset) = (config.snapshot, context.offset(&config.partition()).await?);
     let mut stored = offset.as_ref().map(Position::parse).transpose()?;
-    let incremental = Incremental::new(&config.signals, offset.as_ref())?;
+    let mut incremental = Incremental::new(&config.signals, offset.as_ref())?;
     for fact in ["snapshot", "table_warnings", "lag_ms", lookahead::STATUS] {
         context.progress().set(fact, Json::Null);
     }
@@ -62,6 +62,7 @@ pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<
         let split = |(place, _)| Some(Name::new(table.get(..place)?, table.get(place + 1..)?));
         table.match_indices('.').filter_map(split).any(|it| config.captures(&it))
     });
+    masks::check_start(task, &mut session, (&listed, offset.as_ref()), &mut incremental).await?;
     let (mut log, mut tables) = (None, Tables::load(task, offset.as_ref()).await?);
     if let Some(position) = &mut stored {
         match task.resume(&mut session, position).await? {

@@ -226,6 +226,7 @@ impl Stream<'_> {
 
     async fn ddl(&mut self, query: &Query, ddl: &Ddl, names: &[Name]) -> Result<(), Error> {
         let (task, config) = (self.task, self.task.config);
+        crate::masks::check_renames(config, ddl)?;
         let before = gaps::before(task, &self.tables, names);
         self.tables.apply(task, &mut self.spare, ddl, &self.changes.event_end).await?;
         self.gaps.ddl(task, &mut self.spare, (&query.sql, ddl), (&before, &self.tables)).await?;

@@ -121,12 +121,17 @@ impl<'a> Task<'a> {
         self.warnings.remove(NO_TABLE);
     }
 
+    /// The places of the columns that the key of the table's records has.
+    pub(crate) fn key(&self, name: &Name, definition: &Definition) -> Vec<usize> {
+        let columns: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
+        let custom = self.config.common.custom_key(&name.to_string(), &columns);
+        if custom.is_empty() { definition.key.clone() } else { custom }
+    }
+
     /// Names the topic of a captured table to the worker.
     pub(crate) fn note_topic(&self, name: &Name, definition: &Definition) {
         let common = &self.config.common;
-        let columns: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
-        let custom = common.custom_key(&name.to_string(), &columns);
-        let key = if custom.is_empty() { &definition.key } else { &custom };
+        let key = self.key(name, definition);
         let is_unique =
             !definition.key.is_empty() && definition.key.iter().all(|it| key.contains(it));
         let topic = common.topic(&[&name.database, &name.table]);

@@ -65,6 +65,8 @@ pub(crate) async fn read(
     };
     let shape = Shape { layout, oid: table.oid, key: key(wire, table.oid).await? };
     let mut chunk = Chunk::new(request);
+    chunk.has_secret_order =
+        shape.key.iter().any(|it| task.config.common.withholds(&format!("{}.{it}", request.table)));
     let cursor = shape.fill(task, wire, table, request, &mut chunk).await?;
     let watermark = end_of_log(wire).await?;
     Ok(Read { shape, chunk, cursor, watermark })

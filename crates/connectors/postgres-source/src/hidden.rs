@@ -7,7 +7,6 @@ use crate::catalog::{Definition, Known};
 use crate::pgoutput::Relation;
 use headwater_connector::{Error, Json, json};
 use headwater_debezium::gaps::load_field;
-use headwater_debezium::mask::Mask;
 use headwater_debezium::settings::Common;
 use std::collections::BTreeMap;
 
@@ -57,17 +56,13 @@ impl Hidden {
         definition: &Definition,
         aligned: &[Option<&Known>],
     ) -> Result<(), Error> {
-        let is_hidden = |column: &str| {
-            common.columns.excludes(column)
-                || common.masks.find(column).is_some_and(|mask| !matches!(mask, Mask::Truncate(_)))
-        };
         let name = format!("{}.{}", relation.schema, relation.name);
         let tables = || definition.names.iter().chain([&name]);
         for (attribute, now) in relation.columns.iter().zip(aligned) {
             let own = format!("{name}.{}", attribute.name);
             let key = now.map(|now| (relation.oid, now.number));
             let last = key.and_then(|key| self.names.get(&key));
-            if is_hidden(&own) {
+            if common.hides(&own) {
                 if let Some(key) = key.filter(|_| last != Some(&own)) {
                     self.names.insert(key, own);
                     self.text = None;
@@ -85,12 +80,12 @@ impl Hidden {
                 .chain([attribute])
                 .flat_map(|column| tables().map(move |table| format!("{table}.{}", column.name)))
                 .chain(last.cloned());
-            if let Some(other) = others.find(|other| *other != own && is_hidden(other))
+            if let Some(other) = others.find(|other| *other != own && common.hides(other))
                 && common.columns.allows(&own)
             {
                 return Err(Error::fatal(format!(
-                    "the config hides {other}, but records would show its values as {own}: add that name to \
-                     column.exclude.list or to the mask"
+                    "the config hides {other}, but records would show its values as {own}: write \
+                     ({other}|{own}) in column.exclude.list or in the mask"
                 )));
             }
         }

@@ -12,7 +12,6 @@ use crate::types::{Kind, Types};
 use crate::wire::Row;
 use headwater_connector::Error;
 use headwater_debezium::envelope::{Change, Image};
-use headwater_debezium::mask::Mask;
 use headwater_debezium::table::{Column, Table};
 use headwater_formats::Value;
 use headwater_postgres::quote_name;
@@ -66,15 +65,6 @@ impl Layout {
                     ));
                     continue;
                 }
-            } else if config
-                .common
-                .masks
-                .find(&full_name)
-                .is_some_and(|mask| !matches!(mask, Mask::Truncate(_)))
-            {
-                task.warn(format!(
-"the key has {full_name} without its mask, as Debezium's does: set message.key.columns to hide it"
-));
             }
             // If another column has the name now, the catalog is in doubt.
             let namesake = known.iter().find(|it| it.attribute.name == attribute.name);

@@ -4,7 +4,7 @@ use crate::catalog::{self, Listed, named};
 use crate::settings::{Autocreate, Config, HOST, PUBLICATION, SLOT, SnapshotMode, USER};
 use crate::task::Task;
 use crate::wire::{Wire, has_state};
-use crate::{partitions, publication, slot};
+use crate::{masks, partitions, publication, slot};
 use headwater_connector::{Error, Finding};
 use headwater_postgres::quote_name;
 
@@ -14,14 +14,16 @@ const VERSION_MIN: u32 = 120_000;
 /// Logs in, and checks all that a first start needs. It changes nothing on the server.
 pub(crate) async fn validate(config: &Config) -> Result<Vec<Finding>, Error> {
     let mut wire = config.connect().await?;
+    let mut findings = masks::validate(&mut wire, config).await?;
     if config.snapshot == SnapshotMode::InitialOnly {
-        return to_read(&mut wire, config).await;
+        findings.extend(to_read(&mut wire, config).await?);
+        return Ok(findings);
     }
     let has_slot = match slot::find(&mut wire, config).await {
         Err(error) if !error.is_transient() => return Ok(vec![Finding::new(SLOT.name, error)]),
         found => found?.is_some(),
     };
-    let mut findings = to_stream(&mut wire, config, has_slot).await?;
+    findings.extend(to_stream(&mut wire, config, has_slot).await?);
     findings
         .extend(misnamed(&mut wire, config).await?.map(|it| Finding::new(PUBLICATION.name, it)));
     // A connector that has its slot may be past its snapshot.

@@ -10,6 +10,7 @@ use crate::task::Task;
 use crate::wire::Wire;
 use headwater_connector::{Error, Json};
 use headwater_debezium::gaps::Cause;
+use headwater_debezium::hiding::Names;
 use headwater_postgres::{quote_name, quote_text};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -219,6 +220,17 @@ impl Structures {
              char.handling.mode=trimmed, and send a signal for a snapshot, or refill the topic if its key has such a \
              column; char.handling.mode=padded keeps the spaces"
         ))
+    }
+
+    /// The names of the tables' columns and keys.
+    pub(crate) fn names(&self, tables: &[&Listed]) -> Vec<Names> {
+        let names = |table: &&Listed| {
+            let now = self.by_oid.get(&table.oid)?;
+            let columns = now.columns.iter().map(|it| it.name.clone()).filter(|it| !it.is_empty());
+            let table = [table.schema.clone(), table.name.clone()];
+            Some(Names { table, columns: columns.collect(), key: now.key.clone() })
+        };
+        tables.iter().filter_map(names).collect()
     }
 
     /// The warnings about changes that would not arrive whole.

@@ -13,13 +13,13 @@ use crate::settings::{Config, SnapshotMode};
 use crate::structure::Structures;
 use crate::watch::{self, Phase};
 use crate::wire::{Wire, has_state};
-use crate::{audit, partitions, publication, rights, slot, snapshot, stream};
+use crate::{audit, masks, partitions, publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{now_nanos, source_block, source_schema};
 use headwater_debezium::incremental::{Incremental, MARK};
 use headwater_debezium::keys::KeySchemas;
 use headwater_debezium::task::Warnings;
-use headwater_debezium::{optional, required};
+use headwater_debezium::{key_hashes, optional, required};
 use headwater_formats::{Schema, Type, Value};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -173,6 +173,7 @@ impl<'a> Task<'a> {
             findings.extend(rights::to_read(&mut admin, config).await?);
         }
         rights::demand(findings)?;
+        masks::check_start(self, &mut admin, offset).await?;
         let mut wire = config.connect_to_replicate().await?;
         let server = slot::server(&mut wire).await?;
         let history = History::read(&mut wire).await?;
@@ -312,6 +313,7 @@ impl<'a> Task<'a> {
     async fn complete(&self, position: Position, mut offset: Json) -> Result<Json, Error> {
         self.incremental.lock().store(&mut offset);
         self.keys.store(&mut offset);
+        key_hashes::store(&self.config.common, &mut offset);
         self.warnings.store_gaps(&mut offset);
         if let (Some(stamper), Some(fields)) =
             (&mut *self.stamper.lock().await, offset.as_object_mut())

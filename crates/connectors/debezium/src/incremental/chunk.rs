@@ -17,12 +17,20 @@ pub struct Chunk<R> {
     places: BTreeMap<Vec<u8>, usize>,
     rows_max: usize,
     bytes: usize,
+    /// The config withholds a column of the order. No offset then has the cursor, so a restart repeats the table.
+    pub has_secret_order: bool,
 }
 
 impl<R> Chunk<R> {
     /// An empty chunk.
     pub fn new(request: &Request) -> Self {
-        Self { rows: Vec::new(), places: BTreeMap::new(), rows_max: request.rows_max, bytes: 0 }
+        Self {
+            rows: Vec::new(),
+            places: BTreeMap::new(),
+            rows_max: request.rows_max,
+            bytes: 0,
+            has_secret_order: false,
+        }
     }
 
     /// The source leaves further rows to the next chunk. If the query ends before this is true, the table has ended.

@@ -300,6 +300,7 @@ impl<R> Incremental<R> {
     /// from now on, so the source must send them with its next offset.
     pub fn release(&mut self, position: u128) -> Option<Vec<R>> {
         let Held { chunk, cursor, .. } = self.held.take_if(|held| held.watermark <= position)?;
+        self.plan.is_cursor_secret = chunk.has_secret_order;
         let rows = chunk.into_rows();
         self.plan.rows = self.plan.rows.saturating_add(rows.len() as u64);
         self.plan.cursor = cursor;

@@ -27,6 +27,8 @@ pub(super) struct Plan {
     /// The source's place in the first table, and the number of rows that it has sent of that table.
     pub cursor: Option<Json>,
     pub rows: u64,
+    /// The cursor has values that must not reach an offset.
+    pub is_cursor_secret: bool,
     pub is_paused: bool,
 }
 
@@ -51,6 +53,7 @@ impl Plan {
             tables,
             cursor: place.get("cursor").filter(|it| !it.is_null()).cloned(),
             rows: place.get("rows").and_then(Json::as_u64).unwrap_or_default(),
+            is_cursor_secret: false,
             is_paused: place.get("paused").is_some_and(|it| it == true),
         })
     }
@@ -60,9 +63,10 @@ impl Plan {
             return;
         };
         let list: Json = self.tables.iter().map(Wanted::entry).collect();
-        let place = json!({
-            "version": VERSION, "cursor": self.cursor, "rows": self.rows, "paused": self.is_paused,
-        });
+        let (cursor, rows) =
+            if self.is_cursor_secret { (None, 0) } else { (self.cursor.as_ref(), self.rows) };
+        let place =
+            json!({"version": VERSION, "cursor": cursor, "rows": rows, "paused": self.is_paused});
         fields.insert(TABLES.to_owned(), list.to_string().into());
         fields.insert(PLACE.to_owned(), place.to_string().into());
     }

@@ -5,7 +5,7 @@ use crate::elements::each_field;
 use crate::print::{DEPTH_MAX, too_deep};
 use headwater_connector::{Error, Finding, Setting, Settings};
 use headwater_debezium::filter::Patterns;
-use headwater_mongodb::server::malformed;
+use headwater_mongodb::server::{Name, malformed};
 use mongodb::bson::raw::CStr;
 use mongodb::bson::{RawArrayBuf, RawBson, RawBsonRef, RawDocument, RawDocumentBuf};
 use std::borrow::Cow;
@@ -15,6 +15,8 @@ pub(super) struct Rules(Vec<(Patterns, Rule)>);
 
 #[derive(Clone)]
 struct Rule {
+    /// The database and the collection, as the config has them.
+    collections: String,
     path: Vec<String>,
     /// Without one, the rule removes the field.
     new_name: Option<String>,
@@ -24,13 +26,39 @@ impl Rules {
     pub fn new(settings: &Settings) -> Result<Self, Finding> {
         let mut rules = Vec::new();
         for text in settings.list(FIELD_EXCLUDE) {
-            rules.push(rule(FIELD_EXCLUDE, text, None)?);
+            let (collections, rule) = rule(FIELD_EXCLUDE, text, None)?;
+            if rule.path.first().is_some_and(|it| it == "_id") {
+                let fix = format!(
+                    "each record's key would show '{text}': keep that value in another field than _id, or leave the \
+                     collection out; if it is no secret, remove it from this list"
+                );
+                return Err(Finding::new(FIELD_EXCLUDE.name, fix));
+            }
+            rules.push((collections, rule));
         }
         for text in settings.list(FIELD_RENAMES) {
             let (text, name) = text.split_once(':').unwrap_or((text, ""));
             rules.push(rule(FIELD_RENAMES, text.trim(), Some(name.trim()))?);
         }
         Ok(Self(rules))
+    }
+
+    /// A warning for each exclusion that names none of these collections. A later insert may still create one.
+    pub fn unmatched(&self, captured: &[Name]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (patterns, Rule { collections, path, new_name }) in &self.0 {
+            if new_name.is_none()
+                && !captured.is_empty()
+                && !captured.iter().any(|it| patterns.matches(&it.full()))
+            {
+                warnings.push(format!(
+                    "'{collections}.{}' hides nothing, because it matches no captured collection: write \
+                     DATABASE.COLLECTION.FIELD in field.exclude.list",
+                    path.join(".")
+                ));
+            }
+        }
+        warnings
     }
 
     pub fn of(&self, collection: &str) -> Fields {
@@ -49,7 +77,11 @@ fn rule(setting: Setting, text: &str, new_name: Option<&str>) -> Result<(Pattern
         {
             let pattern = format!("{database}\\.{collection}").replace('*', ".*");
             let path = path.iter().map(|it| (*it).to_owned()).collect();
-            let rule = Rule { path, new_name: new_name.map(str::to_owned) };
+            let rule = Rule {
+                collections: format!("{database}.{collection}"),
+                path,
+                new_name: new_name.map(str::to_owned),
+            };
             Ok((Patterns::parse(setting.name, &pattern)?, rule))
         }
         _ => {
@@ -187,6 +219,17 @@ mod tests {
         assert_eq!(fields.document(&given).unwrap().into_owned(), expected);
         let paths = ["a", "a.b", "a.0.b.c", "a.bb"].map(|it| fields.path(it));
         assert_eq!(paths, [Some("a".into()), None, None, Some("a.bb".into())]);
+    }
+
+    #[test]
+    fn an_exclusion_that_would_not_hide_its_field_is_reported() {
+        for text in ["d.c._id", "d.*._id.mail"] {
+            assert!(fields(FIELD_EXCLUDE, text).err().unwrap().message.contains("key"), "{text}");
+        }
+        let given = [(FIELD_EXCLUDE.name.to_owned(), "d.c.a._id, d.typo.a".to_owned())].into();
+        let rules = Rules::new(&Settings::parse(&[FIELD_EXCLUDE], &given).unwrap()).unwrap();
+        let warnings = rules.unmatched(&[Name::parse("d.c").unwrap()]);
+        assert!(matches!(&warnings[..], [only] if only.contains("d.typo.a")), "{warnings:?}");
     }
 
     #[test]

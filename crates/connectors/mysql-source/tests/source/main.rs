@@ -6,6 +6,7 @@ mod context;
 mod definitions;
 mod format;
 mod harness;
+mod masks;
 mod refusals;
 mod restarts;
 mod seeded;

@@ -217,7 +217,6 @@ async fn no_made_up_value_reaches_a_record() {
         .await;
     let worker = database.worker(&[
         ("message.key.columns", "public.t:code"),
-        ("column.exclude.list", "public.t.code"),
         ("column.truncate.to.3.chars", "public.t.big"),
     ]);
     worker.drain().await;
@@ -228,7 +227,7 @@ async fn no_made_up_value_reaches_a_record() {
     let values = worker.take_values();
     assert_eq!(
         values[0]["after"],
-        json!({"id": 1, "n": null, "grid": null, "who": "me", "big": "😀"})
+        json!({"id": 1, "code": 5, "n": null, "grid": null, "who": "me", "big": "😀"})
     );
     assert_eq!(values[1]["after"]["big"], "__debezium_unavailable_value");
     let warnings = worker.status()["table_warnings"].to_string();

@@ -7,6 +7,7 @@ mod failover;
 mod format;
 mod gaps;
 mod harness;
+mod masks;
 mod refusals;
 mod restarts;
 mod seeded;
