@@ -34,8 +34,8 @@ pub(crate) struct Shared {
     pub schemas: Cache<SchemaId, Arc<Resolved>>,
     /// By path.
     pub answers: Cache<(), LastAnswer>,
-    /// The names of the rules that the log has a warning about, by subject.
-    pub reported: Cache<String, ()>,
+    /// The schemas whose rules a reader has passed, by subject.
+    pub readable: Cache<SchemaId, ()>,
     /// Whether a schema's imports have a rule's tag, by subject, and by the tags and the references.
     pub tagged_imports: Cache<String, bool>,
     pub writers: Mutex<Writers>,
@@ -82,7 +82,7 @@ impl RegistryClient {
             settings,
             schemas: Cache::new(most),
             answers: Cache::new(most),
-            reported: Cache::new(most),
+            readable: Cache::new(most),
             tagged_imports: Cache::new(most),
             writers: Mutex::default(),
         }))

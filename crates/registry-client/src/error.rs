@@ -45,7 +45,7 @@ pub enum RegistryError {
     /// The bytes or the value of a record do not fit the schema, or name a schema that does not exist.
     #[error("{0}")]
     Record(String),
-    /// A rule of the schema or of its subject requires encryption, which this client cannot do.
+    /// A rule of the schema or of its subject applies, and this client runs no rules.
     #[error("{0}")]
     Rule(String),
     /// An import would change something that the registry holds. Each text names one conflict.

@@ -22,7 +22,7 @@ pub struct Definition {
     /// Confluent's tags and properties.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Value>,
-    /// Confluent's rules. This client runs none, and refuses to write where they require encryption.
+    /// Confluent's rules. This client runs none, and refuses the writes and reads that they apply to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule_set: Option<Value>,
 }

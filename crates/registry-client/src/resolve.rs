@@ -8,7 +8,6 @@ use crate::dynamic::Frame;
 use crate::error::{RegistryError, offered};
 use crate::limits::{REFERENCES_BYTES_MAX, REFERENCES_MAX};
 use crate::model::{Definition, Deleted, Version, context_of, name_of};
-use crate::rules::check_readable;
 use crate::settings::SubjectStrategy;
 use bytes::Bytes;
 use headwater_client::internal::BoxFuture;
@@ -53,7 +52,7 @@ impl RegistryClient {
     /// The parsed schema that a record of `subject` names. The client asks the registry once, and then its cache.
     ///
     /// # Errors
-    /// The schema does not exist ([`RegistryError::is_bad_record`]), its records are encrypted as a whole
+    /// The schema does not exist ([`RegistryError::is_bad_record`]), its readers must run a rule
     /// ([`RegistryError::Rule`]), or the registry has failed.
     pub async fn schema_in(
         &self,
@@ -69,7 +68,8 @@ impl RegistryClient {
         id: SchemaId,
     ) -> Result<Arc<Resolved>, RegistryError> {
         let resolved = self.for_record(subject, id).await?;
-        check_readable(id, &resolved.definition).map(|()| resolved)
+        self.check_readable(id, &resolved).await?;
+        Ok(resolved)
     }
 
     /// The `subject` for a permission check of the schema that this client uses for the id.

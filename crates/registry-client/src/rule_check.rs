@@ -25,7 +25,7 @@ pub(crate) struct Writers {
     has_task: bool,
 }
 
-/// Tells whether a writer may still write plain records with one schema. Dropping it ends the checks.
+/// Tells whether a writer may still write records with one schema. Dropping it ends the checks.
 #[derive(Debug)]
 pub struct RuleCheck {
     last: Arc<RwLock<Outcome>>,
@@ -55,7 +55,7 @@ impl RuleCheck {
     /// The result of the last check. The writer calls this before each record.
     ///
     /// # Errors
-    /// A rule requires encryption ([`RegistryError::Rule`]).
+    /// A rule applies to writes ([`RegistryError::Rule`]).
     pub fn check(&self) -> Result<(), RegistryError> {
         self.last.read().clone()
     }

@@ -1,19 +1,22 @@
 //! The rules of Confluent's data contracts. The client runs none of them.
 //!
-//! It must never write plain text where a rule requires encryption, so each writer gets its schema from this module.
-//! The subject's latest version counts too, because a copy of its schema without the tags would bypass its rules.
-//! Other rules for writes cause a warning, because most records pass them unchanged.
+//! No record may bypass a rule, so each writer and reader gets its schema through this module. For a writer, the
+//! subject's latest version counts too, because a copy of its schema without the tags would bypass its rules.
+//!
+//! Migration rules need no check. They apply only to a reader that asks for another version than its record's.
 
 use crate::calls::{encoded, scoped};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, offered};
 use crate::model::{Definition, Deleted, Registered, Version, name_of};
+use crate::resolve::Resolved;
 use headwater_client::internal::BoxFuture;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 type Outcome<T> = Result<T, RegistryError>;
@@ -22,6 +25,9 @@ type Outcome<T> = Result<T, RegistryError>;
 const DOMAIN: &str = "domainRules";
 /// The rules that work on a record's bytes.
 const ENCODING: &str = "encodingRules";
+
+/// The types of rules that work only on the fields with their tags.
+const FIELD_TYPES: [&str; 2] = ["ENCRYPT", "CEL_FIELD"];
 
 impl RegistryClient {
     /// The schema with this id, for a writer of `subject`.
@@ -66,7 +72,7 @@ impl RegistryClient {
         self.check_writable(&found.subject, &found.definition).await.map(|()| found.id)
     }
 
-    /// Fails if a rule of the schema, of the subject's latest version or of its config requires encryption.
+    /// Fails if the schema, the subject's latest version or its config has a rule for writes.
     pub async fn check_writable(&self, subject: &str, schema: &Definition) -> Outcome<()> {
         let (config, _) = self.checked_subject(subject).await?;
         self.check_rules(subject, schema, &config).await
@@ -83,12 +89,12 @@ impl RegistryClient {
         self.check_rules(subject, &next, &config).await
     }
 
-    /// Fails if the subject's latest version requires encryption. A subject without versions passes.
+    /// Fails if the subject's latest version has a rule for writes. A subject without versions passes.
     pub async fn check_latest(&self, subject: &str) -> Outcome<()> {
         self.checked_subject(subject).await.map(drop)
     }
 
-    /// The subject's config and its latest schema, unless that requires encryption.
+    /// The subject's config and its latest schema, unless that has a rule for writes.
     #[inline(never)]
     fn checked_subject<'a>(
         &'a self,
@@ -120,32 +126,78 @@ impl RegistryClient {
                 config.get("overrideRuleSet"),
             ];
             // An override changes only new versions, so it cannot disable a rule that this schema has.
-            let mut rules = for_writes([None, schema.rule_set.as_ref(), None]);
-            rules.extend(for_writes(sets));
-            for rule in rules {
-                let (name, rule_type) = (rule.text("name"), rule.text("type"));
-                if rule.list == DOMAIN && !rule_type.to_ascii_uppercase().contains("ENCRYPT") {
-                    if self.0.reported.get(subject, &name.to_owned()).is_none() {
-                        self.0.reported.keep(subject, name.to_owned(), ());
-                        tracing::warn!(
-                            subject,
-                            rule = name,
-                            rule_type,
-                            "records are written without this rule, because Headwater runs no data contract rules"
-                        );
-                    }
-                } else if rule.list == ENCODING
+            let mut rules = merged([None, schema.rule_set.as_ref(), None]);
+            rules.extend(merged(sets));
+            for rule in rules.into_iter().filter(|it| it.has_effect(Mode::Write)) {
+                if rule.list == ENCODING
                     || self.has_field_for(rule, subject, schema, config).await?
                 {
                     let owner = if subject.is_empty() { "the schema" } else { subject };
+                    let fact = match rule.is_encryption() {
+                        true => "requires encryption, and Headwater would write plain text",
+                        false => "applies to writes, and Headwater runs no rules",
+                    };
                     return Err(RegistryError::Rule(format!(
-                        "the rule {name} ({rule_type}) of {owner} requires encryption, and Headwater would write plain \
-                     text: write with a serializer that runs the rule, or disable the rule in a new version"
+                        "the rule {rule} of {owner} {fact}: write with a serializer that runs the rule, or disable \
+                         the rule in a new version"
                     )));
                 }
             }
             Ok(())
         })
+    }
+
+    /// Fails if a reader would have to run a rule of the record's schema.
+    pub(crate) async fn check_readable(&self, id: SchemaId, resolved: &Resolved) -> Outcome<()> {
+        if resolved.definition.rule_set.is_some()
+            && self.0.readable.get(&resolved.subject, &id).is_none()
+        {
+            self.check_read_rules(id, resolved).await?;
+            self.0.readable.keep(&resolved.subject, id, ());
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn check_read_rules<'a>(
+        &'a self,
+        id: SchemaId,
+        resolved: &'a Resolved,
+    ) -> BoxFuture<'a, Outcome<()>> {
+        Box::pin(async move {
+            let Resolved { subject, definition, .. } = resolved;
+            for rule in merged([None, definition.rule_set.as_ref(), None]) {
+                // Such bytes can decode to wrong values.
+                if rule.list == ENCODING && rule.has_effect(Mode::Write) {
+                    return Err(RegistryError::Rule(format!(
+                        "the rule {rule} of schema {id} encodes whole records, and Headwater cannot decode them: read \
+                         them as bytes, or with a deserializer that runs the rule"
+                    )));
+                }
+                // An encrypted field keeps its type, so readers give its cipher text. A record has already passed a
+                // condition that also applies to writes.
+                let is_met =
+                    rule.is_encryption() || (rule.is_condition() && rule.has_effect(Mode::Write));
+                if rule.has_effect(Mode::Read)
+                    && !is_met
+                    && self.has_field_for(rule, subject, definition, &Value::Null).await?
+                    && !self.is_disabled_since(rule, subject).await?
+                {
+                    return Err(RegistryError::Rule(format!(
+                        "the rule {rule} of schema {id} applies to reads, and Headwater runs no rules: read with a \
+                         deserializer that runs the rule, or disable the rule in a new version of the topic's subject"
+                    )));
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// A record's schema never changes, so only the subject's latest version can make the record readable.
+    async fn is_disabled_since(&self, rule: Rule<'_>, subject: &str) -> Outcome<bool> {
+        let Some(latest) = self.latest_for_writer(subject).await? else { return Ok(false) };
+        let rules = merged([None, latest.definition.rule_set.as_ref(), None]);
+        Ok(rules.iter().any(|it| it.text("name") == rule.text("name") && it.is_disabled()))
     }
 
     /// A rule for a whole registry names tags that most schemas lack. In doubt the answer is yes.
@@ -163,7 +215,7 @@ impl RegistryClient {
             config.get("overrideMetadata"),
         ];
         if tags.is_empty()
-            || !rule.text("type").eq_ignore_ascii_case("ENCRYPT")
+            || !FIELD_TYPES.iter().any(|it| rule.text("type").eq_ignore_ascii_case(it))
             || metadata.into_iter().flatten().any(|it| has_tag_in_metadata(it, &tags))
             || has_tag_in_text(&schema.schema, &tags)
         {
@@ -196,20 +248,10 @@ impl RegistryClient {
     }
 }
 
-/// Fails if the records of a schema are encrypted as a whole. Such bytes can decode to wrong values.
-///
-/// An encrypted field keeps its type, so readers give its cipher text.
-pub(crate) fn check_readable(id: SchemaId, schema: &Definition) -> Outcome<()> {
-    let rules = for_writes([None, schema.rule_set.as_ref(), None]);
-    match rules.into_iter().find(|rule| rule.list == ENCODING) {
-        None => Ok(()),
-        Some(rule) => Err(RegistryError::Rule(format!(
-            "the rule {} ({}) of schema {id} encodes whole records, and Headwater cannot decode them: read \
-             them as bytes, or with a deserializer that runs the rule",
-            rule.text("name"),
-            rule.text("type")
-        ))),
-    }
+#[derive(Clone, Copy)]
+enum Mode {
+    Write,
+    Read,
 }
 
 #[derive(Clone, Copy)]
@@ -222,10 +264,46 @@ impl<'a> Rule<'a> {
     fn text(self, member: &str) -> &'a str {
         self.json.get(member).and_then(Value::as_str).unwrap_or_default()
     }
+
+    fn is_disabled(self) -> bool {
+        self.json.get("disabled") == Some(&Value::Bool(true))
+    }
+
+    fn is_condition(self) -> bool {
+        self.text("kind").eq_ignore_ascii_case("CONDITION")
+    }
+
+    fn is_encryption(self) -> bool {
+        self.text("type").to_ascii_uppercase().contains("ENCRYPT")
+    }
+
+    /// Whether a client that runs the rule could change a record, refuse it, or act on it.
+    fn has_effect(self, mode: Mode) -> bool {
+        // With the mode WRITEREAD, an action may have the form `FOR_WRITES,FOR_READS`.
+        let action = |member| match (self.text(member).split_once(','), mode) {
+            (Some((action, _)), Mode::Write) | (Some((_, action)), Mode::Read) => action.trim(),
+            (None, _) => self.text(member),
+        };
+        let is_idle = self.is_condition()
+            && action("onFailure") == "NONE"
+            && matches!(action("onSuccess"), "" | "NONE");
+        let own = self.text("mode").to_ascii_uppercase();
+        let wanted = match mode {
+            Mode::Write => "WRITE",
+            Mode::Read => "READ",
+        };
+        (own.is_empty() || own.contains(wanted)) && !self.is_disabled() && !is_idle
+    }
 }
 
-/// The enabled rules for writes. A rule replaces those of the same name in earlier sets, as at a registration.
-fn for_writes<'a>(sets: [Option<&'a Value>; 3]) -> Vec<Rule<'a>> {
+impl fmt::Display for Rule<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.text("name"), self.text("type"))
+    }
+}
+
+/// The rules for records. A rule replaces those of the same name in earlier sets, as at a registration.
+fn merged<'a>(sets: [Option<&'a Value>; 3]) -> Vec<Rule<'a>> {
     let mut named = BTreeMap::new();
     for set in sets.into_iter().flatten() {
         if set.get("enableAt").is_some_and(|place| place == "NONE") {
@@ -239,12 +317,7 @@ fn for_writes<'a>(sets: [Option<&'a Value>; 3]) -> Vec<Rule<'a>> {
         }
         named.extend(own);
     }
-    let runs = |rule: &Rule<'_>| {
-        let mode = rule.text("mode").to_ascii_uppercase();
-        rule.json.get("disabled") != Some(&Value::Bool(true))
-            && (mode.is_empty() || mode.contains("WRITE"))
-    };
-    named.into_values().flatten().filter(runs).collect()
+    named.into_values().flatten().collect()
 }
 
 fn items(list: Option<&Value>) -> impl Iterator<Item = &Value> {

@@ -129,7 +129,7 @@ impl<T> SchemaCodec<T> {
     /// The framed bytes of a value for a topic.
     ///
     /// # Errors
-    /// The registry has failed or refuses the schema, a rule requires encryption, or the value does not fit.
+    /// The registry has failed or refuses the schema, a rule applies to writes, or the value does not fit.
     pub async fn encode(&self, topic: &str, value: &T) -> Result<Vec<u8>, RegistryError> {
         let target = self.target(topic).await?;
         self.write(&target, value)

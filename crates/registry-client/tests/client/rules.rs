@@ -1,4 +1,4 @@
-//! No writer gives plain text where a rule requires encryption.
+//! No writer or reader bypasses a rule of a data contract.
 
 use crate::{Gate, PATIENCE, impatient, record};
 use headwater_client::typed::Serialize as _;
@@ -31,7 +31,7 @@ fn is_rejected<T>(outcome: Result<T, RegistryError>, subject: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_an_enabled_rule_that_would_encrypt_something_stops_a_writer() {
+async fn only_an_enabled_rule_with_an_effect_stops_a_writer() {
     let registry = start().await.unwrap();
     let client = impatient(&registry.url());
     let user = |fields| record("User", fields);
@@ -46,6 +46,9 @@ async fn only_an_enabled_rule_that_would_encrypt_something_stops_a_writer() {
         r#"{"type":"object","properties":{"ssn":{"type":"string","confluent:tags":["PII"]}}}"#;
     let (domain, same) = ("domainRules", || json!({}));
     let condition = json!({ "type": "CEL", "kind": "CONDITION", "mode": "WRITE", "expr": "true" });
+    let mut idle = condition.clone();
+    idle["onFailure"] = "NONE".into();
+    let mask = || json!({ "type": "CEL_FIELD", "mode": "WRITE", "expr": "'****'" });
     let cases = [
         (user(TAGGED), domain, same(), true),
         (by_path, domain, same(), true),
@@ -57,7 +60,11 @@ async fn only_an_enabled_rule_that_would_encrypt_something_stops_a_writer() {
         (user(PLAIN), domain, same(), false),
         (user(TAGGED), domain, json!({ "disabled": true }), false),
         (user(TAGGED), domain, json!({ "mode": "READ" }), false),
-        (user(TAGGED), domain, condition, false),
+        (user(PLAIN), domain, condition, true),
+        (user(PLAIN), domain, idle, false),
+        (user(TAGGED), domain, mask(), true),
+        (user(PLAIN), domain, mask(), false),
+        (user(PLAIN), domain, json!({ "type": "OWN", "mode": "WRITE" }), true),
     ];
     for (number, (mut schema, list, changes, expected)) in cases.into_iter().enumerate() {
         let (topic, subject) = (format!("t{number}"), format!("t{number}-value"));
@@ -76,6 +83,36 @@ async fn only_an_enabled_rule_that_would_encrypt_something_stops_a_writer() {
         let read =
             RecordReader::new(&client, Part::Value).open_in(&topic, bytes.into(), None).await;
         assert_eq!(is_rejected(read, ""), list != domain, "{subject}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_for_reads_stops_a_reader_until_a_new_version_disables_it() {
+    let registry = start().await.unwrap();
+    let client = impatient(&registry.url());
+    let cases = [
+        (TAGGED, json!({ "type": "CEL_FIELD", "mode": "READ" }), true),
+        (TAGGED, json!({ "type": "CEL_FIELD" }), true),
+        (PLAIN, json!({ "type": "CEL_FIELD" }), false),
+        (PLAIN, json!({ "type": "CEL", "kind": "CONDITION", "mode": "READ" }), true),
+        (PLAIN, json!({ "type": "CEL", "kind": "CONDITION" }), false),
+        (PLAIN, json!({ "type": "CEL", "kind": "CONDITION", "onFailure": "NONE,ERROR" }), true),
+    ];
+    for (number, (fields, mut changes, expected)) in cases.into_iter().enumerate() {
+        let (topic, subject) = (format!("t{number}"), format!("t{number}-value"));
+        let mut schema = record("User", fields);
+        schema.rule_set = Some(rules("domainRules", &changes));
+        let id = client.register(&subject, &schema).await.unwrap();
+        let read = async || {
+            let bytes = [&[0][..], &id.to_be_bytes(), &[0]].concat();
+            let reader = RecordReader::new(&client, Part::Value);
+            is_rejected(reader.open_in(&topic, bytes.into(), None).await, "applies to reads")
+        };
+        assert_eq!(read().await, expected, "{changes}");
+        changes["disabled"] = true.into();
+        schema.rule_set = Some(rules("domainRules", &changes));
+        client.register(&subject, &schema).await.unwrap();
+        assert!(!read().await, "{changes}");
     }
 }
 
