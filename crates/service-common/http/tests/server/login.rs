@@ -53,7 +53,11 @@ async fn a_changed_users_file_takes_effect() {
     let folder = tempfile::tempdir().unwrap();
     let server = start(&format!("authentication.users.file={}", file(&folder, "u", USERS))).await;
     assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 200);
+    let mut long = server.send(head("GET /watched", &[&basic("bob:builder")])).await;
+    read_until(&mut long, "200 OK").await;
+    read_until(&mut long, "\r\n\r\n").await;
     file(&folder, "u", "carol: new");
+    assert_eq!(Answer::read(long).await.body, "", "the response is cut off");
     until(async || server.ask("GET /", &[&basic("carol:new")]).await.status == 200).await;
     assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 401);
 }

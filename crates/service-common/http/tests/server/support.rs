@@ -83,6 +83,10 @@ pub async fn start(lines: &str) -> Running {
         });
         Body::from_stream(chunks)
     };
+    let watched = || async {
+        let silence = futures_util::stream::pending::<Result<Bytes, Infallible>>();
+        (Extension(headwater_http::EndsWithLogin), Body::from_stream(silence))
+    };
     let endless = || async {
         let chunk = Ok::<_, Infallible>(Bytes::from(vec![0; 1 << 16]));
         Body::from_stream(futures_util::stream::repeat(chunk))
@@ -119,6 +123,7 @@ pub async fn start(lines: &str) -> Running {
         .route("/length", post(|body: Bytes| async move { body.len().to_string() }))
         .route("/wait", any(wait))
         .route("/stream", get(stream))
+        .route("/watched", get(watched))
         .route("/endless", get(endless))
         .route("/echo", any(echo))
         .route("/pieces", post(pieces))

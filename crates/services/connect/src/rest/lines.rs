@@ -1,16 +1,18 @@
 //! The answer to a long request. It is a stream of JSON lines: the progress, and then the report or an error.
 
+use axum::Extension;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use headwater_connector::{Error, Json, Progress, json};
+use headwater_http::EndsWithLogin;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs the work until it ends, or until the caller has gone.
+/// Runs the work until it ends, or until the caller has gone or has lost its login.
 pub(super) fn answer<F>(permit: OwnedSemaphorePermit, work: impl FnOnce(Progress) -> F) -> Response
 where
     F: Future<Output = Result<Json, Error>> + Send + 'static,
@@ -33,7 +35,7 @@ where
         lines.poll_recv(context).map(|line| line.map(|it| Ok::<_, Infallible>(format!("{it}\n"))))
     });
     let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
-    (kind, Body::from_stream(lines)).into_response()
+    (kind, Extension(EndsWithLogin), Body::from_stream(lines)).into_response()
 }
 
 /// Ends when the caller has gone. The regular lines also keep proxies from closing the connection.
