@@ -71,6 +71,11 @@ impl Caller {
             && self.shared.http.still_admits(&self.headers).await
     }
 
+    /// The brokers close a deleted user's connections, so a stream may fail before the next check of its login.
+    async fn has_lost_password(&self) -> bool {
+        self.shared.config.has_login && self.shared.logins.end_if_rejected(&self.session).await
+    }
+
     fn audited(&self, object: &str) -> String {
         self.session.config.audited(&cut(object))
     }
@@ -186,7 +191,10 @@ impl Request {
             let item = tokio::select! {
                 biased;
                 failure = &mut revoked => Err(failure.unwrap_or_else(Failure::unavailable)),
-                item = items.next() => item?,
+                item = items.next() => match item? {
+                    Err(_) if request.caller.has_lost_password().await => Err(Failure::login_ended()),
+                    item => item,
+                },
             };
             let item = item.inspect_err(|failure| request.log_denial(&request.object, failure));
             let rest = item.is_ok().then_some((request, items, revoked));

@@ -35,7 +35,9 @@ pub(crate) const LOGINS_MAX: usize = 256;
 const LOGINS_OF_USER_MAX: usize = 8;
 const CHECKS_AT_ONCE_MAX: usize = 16;
 const CHECK_TIME_MAX: Duration = Duration::from_secs(15);
-/// The console repeats each login this often, because open connections outlast a deleted user or a changed password.
+/// A failed stream waits this long to learn whether its login is the cause.
+const CAUSE_TIME_MAX: Duration = Duration::from_secs(5);
+/// The console repeats each login this often, because open connections may outlast a password.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(8 * 60 * 60);
 const CREDENTIALS_BYTES_MAX: usize = 8 << 10;
@@ -126,6 +128,18 @@ impl Logins {
         }
     }
 
+    /// Checks a session's password at once, and ends the session if a broker rejects it. Returns whether it has ended.
+    pub async fn end_if_rejected(&self, session: &Arc<Session>) -> bool {
+        let id = self.table.lock().id_of(session);
+        let Some(id) = id else { return true };
+        let outcome = tokio::time::timeout(CAUSE_TIME_MAX, rejection(&session.admin)).await;
+        let is_rejected = matches!(outcome, Ok(Ok(Some(_))));
+        if is_rejected {
+            self.end(id, REJECTED);
+        }
+        is_rejected
+    }
+
     /// Gives the headers that delete the cookie.
     pub(super) fn log_out(&self, headers: &HeaderMap) -> HeaderMap {
         for ticket in self.cookies.read::<Ticket>(headers) {
@@ -146,6 +160,10 @@ impl Logins {
 }
 
 impl Table {
+    fn id_of(&self, session: &Arc<Session>) -> Option<LoginId> {
+        self.sessions.iter().find(|(_, it)| Arc::ptr_eq(&it.1, session)).map(|(id, _)| *id)
+    }
+
     fn touch(&mut self, id: LoginId) -> Option<Arc<Session>> {
         let (used, session) = self.sessions.get_mut(&id)?;
         *used = Instant::now();
