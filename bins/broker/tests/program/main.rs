@@ -155,8 +155,8 @@ fn check_looks_at_everything_and_starts_nothing() {
     std::fs::write(&file, "num.partition=4\n").unwrap();
     let check = ["--config", "server.properties", "--check"];
     let misspelt = run(folder.path(), &check);
-    let said = stderr(&misspelt);
-    assert!(code(&misspelt) == 2 && said.contains("a server starts with these settings"), "{said}");
+    let said = stdout(&misspelt);
+    assert!(code(&misspelt) == 0 && said.contains("no effect    server.properties:1"), "{said}");
     let strict = run(folder.path(), &[&check[..], &["--strict"]].concat());
     assert_eq!(code(&strict), 2);
     assert_eq!(
@@ -164,6 +164,18 @@ fn check_looks_at_everything_and_starts_nothing() {
         "headwater-broker: server.properties:1: unknown configuration key num.partition; did you \
          mean num.partitions?\n"
     );
+}
+
+#[test]
+fn only_strict_refuses_a_repeated_key_or_a_comment() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("f"), "broker.rack=a\nbroker.rack=b # note").unwrap();
+    let lenient = run(folder.path(), &["--config", "f", "--check"]);
+    let strict = run(folder.path(), &["--config", "f", "--strict"]);
+    assert_eq!((code(&lenient), code(&strict)), (0, 2));
+    for said in [stdout(&lenient), stderr(&strict)] {
+        assert!(said.contains("in lines 1 and 2") && said.contains("on its own line"), "{said}");
+    }
 }
 
 #[test]

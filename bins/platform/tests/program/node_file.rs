@@ -481,12 +481,10 @@ fn keys_for_other_programs_stay_without_effect() {
         "rest.port=8083\nrest.extension.classes=a.B\nconnect.protocol=eager\nconsole.colour=no
         sql.ssl.mode=require\nconnect.sasl.user=a\nrest.client.ssl.enabled=true";
     let (code, said) = check(lines, "");
-    // Each is logged, and then refused by the check alone.
-    assert_eq!((code, said.matches("unknown configuration key").count()), (2, 14), "{said}");
-    assert!(said.contains("a server starts with these settings"), "{said}");
+    // Each is logged, and is in the result of the check.
+    assert_eq!((code, said.matches("unknown configuration key").count()), (0, 14), "{said}");
     let (code, said) = check("sql.password=${vault:a:b}\nregistry.token=a${env:B}", "");
-    assert_eq!((code, said.matches("unknown and ignored").count()), (2, 4), "{said}");
-    assert!(said.contains("a server starts with these settings"), "{said}");
+    assert_eq!((code, said.matches("unknown and ignored").count()), (0, 4), "{said}");
     // In these cases the key is meant for the service.
     for (lines, options) in [
         ("sql.ssl.mode=require\nservices.idle.timeout.ms=1", ""),

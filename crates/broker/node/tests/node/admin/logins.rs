@@ -254,7 +254,7 @@ fn a_scram_user_logs_in_until_it_is_deleted() {
     assert_eq!(review(&mut broker), None);
     assert_eq!(alter(&mut broker, &["carol"], Vec::new()), [0]);
     assert_eq!(review(&mut broker), Some(SessionEnd::UserDeleted));
-    assert!(!is_served(&mut broker));
+    assert!(!connection(&mut broker).has_room());
     reconnect(&mut broker, 0);
     assert_eq!(log_in(&mut broker, &user(SCRAM, "carol")), FAILED);
 }
@@ -278,7 +278,7 @@ fn an_old_password_ends_unless_the_client_logs_in_with_the_new_one() {
             assert_eq!(log_in(broker, &new), Ok(3_600_000));
         }
         assert_eq!(expire_after(broker, 1_000), expected);
-        assert_eq!(is_served(broker), logs_in_again);
+        assert_eq!(connection(broker).has_room(), logs_in_again);
     }
 }
 

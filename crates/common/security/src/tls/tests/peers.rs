@@ -259,7 +259,8 @@ fn a_reload_keeps_the_names_unless_the_settings_allow_more() {
     assert_refused(reload("", "two", &[Named(HOST)]), "CN=two, not for CN=one");
     assert_refused(reload("", "one", &[]), HOST);
     assert_refused(reload("", "one", &[Named(HOST), Expired]), "only valid");
-    let untrusting = ca.trusting(&ca, &[("ssl.truststore.certificates", "")]);
+    let untrusting =
+        ca.trusting(&ca, &[("ssl.truststore.certificates", ""), ("ssl.client.auth", "none")]);
     assert_refused(ca.trusting(&ca, &[]).check_successor(&untrusting, UnixTime::now()), "restart");
 }
 
