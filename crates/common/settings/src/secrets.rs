@@ -1,26 +1,11 @@
 //! Keeps the secrets of a config out of statuses, findings and logs.
 
-use crate::{Kind, Properties, Setting};
+use crate::masking::{Declared, HIDDEN};
+use crate::{Properties, Setting};
 use std::collections::BTreeSet;
-
-const HIDDEN: &str = "[hidden]";
 
 /// A shorter secret is hidden only where it is a word of its own. Otherwise `db` would garble each message.
 const ANYWHERE_BYTES_MIN: usize = 8;
-
-/// Settings of clients and converters have no table here, so their names show that they are secret.
-const SECRET_ENDINGS: &[&str] = &[
-    "password",
-    "secret",
-    "jaas.config",
-    "user.info",
-    ".token",
-    "keystore.key",
-    "key.pem",
-    ".credential",
-    ".secret-access-key",
-    ".session-token",
-];
 
 /// The values of passwords and of providers.
 #[derive(Clone, Default)]
@@ -31,13 +16,10 @@ impl Secrets {
         self.0.extend(Some(secret.trim().to_owned()).filter(|it| !it.is_empty()));
     }
 
-    /// Adds the passwords of a config whose references are resolved.
+    /// Adds the secrets of a config whose references are resolved.
     pub fn add_passwords(&mut self, table: &[Setting], config: &Properties) {
         for (name, value) in config {
-            let is_password = table.iter().any(|it| it.kind == Kind::Password && it.has_name(name));
-            if is_password || SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
-                self.add(value);
-            }
+            self.mask(name, value, &[Declared::in_table(table, name)]);
         }
     }
 

@@ -71,8 +71,8 @@ headwater_settings::table! {
     VALIDATOR = text("ksql.access.validator.enable").one_of(&["auto", "on", "off"]);
     SUPER_USERS = text("ksql.super.users");
     ALLOWS_EVERYONE = text("ksql.allow.everyone.if.no.acl.found");
-    READ_ONLY_TOPICS = Setting::list("ksql.readonly.topics", "").of(Syntax::Pattern);
-    HIDDEN_TOPICS = Setting::list("ksql.hidden.topics", "").of(Syntax::Pattern);
+    READ_ONLY_TOPICS = text("ksql.readonly.topics");
+    HIDDEN_TOPICS = text("ksql.hidden.topics");
     FIXED_SETTINGS = Setting::list("ksql.properties.overrides.denylist", "").of(Syntax::Name);
     ALLOWS_INSERTS = flag("ksql.insert.into.values.enabled").or("true");
     INSERTS_IDLE_TIME = at_least("ksql.idle.connection.timeout.seconds", 0);
@@ -186,8 +186,7 @@ impl SqlConfig {
 
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
         crate::compatibility::adapt(&mut given, warnings);
-        let guards = [READ_ONLY_TOPICS, HIDDEN_TOPICS, FIXED_SETTINGS];
-        warnings.extend(Checked::ineffective(&guards, &given));
+        warnings.extend(Checked::ineffective(&[FIXED_SETTINGS], &given));
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let advertised = advertised(&own, &mut given)?;
         let needs_authorizer = authorization(&own, &mut given)?;

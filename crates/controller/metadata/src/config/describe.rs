@@ -9,6 +9,7 @@ use super::rules::listener_config;
 use super::table::ConfigTable;
 use super::topic::{broker_names, inherited};
 use headwater_settings::config::{ConfigSpec, ConfigType, Value};
+use headwater_settings::mask_setting;
 use std::collections::BTreeMap;
 
 /// Which layer a value comes from.
@@ -174,7 +175,7 @@ fn describe_broker_config(
     };
     DescribedConfig {
         name: name.to_owned(),
-        value: text.filter(|_| !sensitive),
+        value: text.and_then(|text| visible_value(name, &text)),
         source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
         read_only: !is_dynamic(name),
         sensitive,
@@ -260,8 +261,11 @@ fn broker_synonyms(name: &str, layers: Layers<'_>) -> Vec<Synonym> {
 }
 
 fn visible_value(name: &str, text: &str) -> Option<String> {
-    let sensitive = spec_of(name).is_none_or(ConfigSpec::sensitive);
-    (!sensitive).then(|| text.to_owned())
+    if spec_of(name).is_none_or(ConfigSpec::sensitive) {
+        return None;
+    }
+    // A URL may have a login.
+    Some(if name.ends_with(".url") { mask_setting(name, text) } else { text.to_owned() })
 }
 
 fn synonym(name: &str, value: Option<String>, source: ConfigSource) -> Synonym {

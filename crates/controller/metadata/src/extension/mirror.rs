@@ -3,23 +3,11 @@
 use super::Cut;
 use crate::command::NewTopic;
 use crate::image::TopicImage;
+use headwater_settings::{joined, mask_setting, restore_secrets};
 use headwater_types::mirrors::{DELETED_AT_SOURCE, FROZEN};
 use headwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// A setting is a secret if its name contains one of these.
-const SECRET_WORDS: [&str; 9] = [
-    "password",
-    "secret",
-    "jaas",
-    "token",
-    "keystore.key",
-    "user.info",
-    "key.pem",
-    "passphrase",
-    "oauthbearer.config",
-];
 
 /// The state of a mirror, or of one of its topics. The numeric values are stored in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,12 +58,21 @@ impl MirrorSettings {
     }
 
     /// All settings, with `[hidden]` in the place of each secret.
-    pub fn redacted(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| {
-            let lower = name.to_ascii_lowercase();
-            let is_secret = SECRET_WORDS.iter().any(|word| lower.contains(word));
-            (name.as_str(), if is_secret { "[hidden]" } else { value.as_str() })
-        })
+    pub fn redacted(&self) -> impl Iterator<Item = (&str, String)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), mask_setting(name, value)))
+    }
+
+    /// These settings after `changes`, in which an empty value removes a setting and `[hidden]` keeps its secret.
+    ///
+    /// # Errors
+    /// A secret would go to another address, or a placeholder has no stored value. The text names the settings.
+    pub fn changed_by(&self, changes: &Self) -> Result<Self, String> {
+        let shown = self.redacted().map(|(name, value)| (name.to_owned(), value));
+        let shown: BTreeMap<_, _> = shown.collect();
+        let mut update = shown.clone();
+        update.extend(changes.0.clone());
+        update.retain(|_, value| !value.is_empty());
+        restore_secrets(&update, &self.0, &shown).map(Self).map_err(|refused| joined(&refused))
     }
 }
 

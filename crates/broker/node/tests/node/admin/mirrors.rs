@@ -147,6 +147,28 @@ fn altered_settings_must_lead_to_the_same_cluster() {
 }
 
 #[test]
+fn a_secret_stays_behind_its_placeholder_and_follows_no_new_address() {
+    let broker = &mut Broker::start();
+    let hidden = ("sasl.password", "[hidden]");
+    let copied = with_settings(action::CREATE, &[SETTINGS[0], hidden]);
+    assert_eq!(error(broker, &copied), ErrorCode::InvalidRequest);
+
+    mirror(broker);
+    let moved = ("bootstrap.servers", "new:9092");
+    for changes in [&[moved][..], &[moved, hidden]] {
+        let refused = broker.request(0, &with_settings(action::ALTER, changes));
+        let message = refused.error_message.expect("it is refused");
+        assert!(message.starts_with("sasl.password: send the secret again"), "{message}");
+    }
+    for changes in [[hidden, ("topics.exclude", "x")], [moved, SETTINGS[1]]] {
+        probed(broker, &with_settings(action::ALTER, &changes), Ok(source("old")));
+        let stored = &broker.image.mirror("m").expect("it exists").settings;
+        assert_eq!(stored.get("sasl.password"), Some("s3cret"));
+        assert_eq!(stored.get("topics.exclude"), Some("x"));
+    }
+}
+
+#[test]
 fn a_check_only_reports() {
     let broker = &mut Broker::start();
     let found = MirrorProbeResult { topics: vec![("a".to_owned(), 3)], ..source("old") };

@@ -73,6 +73,7 @@ fn a_broker_shows_everything_it_was_given() {
         ("listener.security.protocol.map", "A:PLAINTEXT,B:PLAINTEXT"),
         ("ssl.key.password", "secret"),
         ("my.plugin.key", "x"),
+        ("sasl.oauthbearer.jwks.endpoint.url", "https://ada:secret@idp/keys"),
         ("log.initial.task.delay.ms", "500"),
     ])
     .cluster(&[("max.connections", "77")])
@@ -105,6 +106,8 @@ fn a_broker_shows_everything_it_was_given() {
     assert!(find("ssl.key.password").sensitive);
     assert_eq!(line(&all, "my.plugin.key"), "null|4|4:my.plugin.key=null", "might be a secret");
     assert_eq!(find("my.plugin.key").config_type, None);
+    let with_login = line(&all, "sasl.oauthbearer.jwks.endpoint.url");
+    assert_eq!(with_login.matches("https://ada:[hidden]@idp/keys").count(), 2, "{with_login}");
     assert_eq!(
         line(&all, "listener.name.a.max.connections"),
         "50|2|2:listener.name.a.max.connections=50; 3:max.connections=77; \

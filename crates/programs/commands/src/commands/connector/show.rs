@@ -5,12 +5,9 @@ use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{Table, print, printable};
 use clap::Args;
-use serde_json::{Map, Value, json};
+use headwater_settings::{Declared, Masked, Properties};
+use serde_json::{Value, json};
 use std::io::{self, Write};
-
-/// A setting whose name holds one of these may hold a secret, whatever its plugin says.
-const SECRET_WORDS: [&str; 8] =
-    ["password", "secret", "token", "credential", "jaas", "user.info", "private", "keystore.key"];
 
 #[derive(Debug, Args)]
 pub struct Describe {
@@ -89,12 +86,12 @@ impl Describe {
     pub async fn run(self, worker: &Worker<'_>, format: Format) -> Result<(), Failures> {
         let path = path_of(&self.name);
         let mut config = worker.get(&format!("{path}/config")).await?;
-        let status = worker.get(&format!("{path}/status")).await?;
+        let mut status = worker.get(&format!("{path}/status")).await?;
         // A worker may have turned the tracking of topics off, or lack the plugin.
         let topics = worker.get(&format!("{path}/topics")).await.unwrap_or_default();
         let topics = topics.get(&self.name).map_or(&[][..], |it| items(it, "/topics"));
         let settings = settings_of(worker, &text(&config, "/connector.class")).await;
-        hide_secrets(&mut config, &settings.unwrap_or_default());
+        hide_secrets(&mut config, &mut status, &settings.unwrap_or_default());
         print(format, &json!({"status": status, "topics": topics, "config": config}), |_, out| {
             write_status(&status, out)?;
             let topics: Vec<String> = topics.iter().map(|topic| text(topic, "")).collect();
@@ -132,15 +129,22 @@ fn write_status(status: &Value, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-fn hide_secrets(config: &mut Value, settings: &Value) {
-    let passwords = items(settings, "").iter().filter(|it| text(it, "/type") == "PASSWORD");
-    let passwords: Vec<String> = passwords.map(|it| text(it, "/name")).collect();
-    for (name, value) in config.as_object_mut().into_iter().flat_map(Map::iter_mut) {
-        let (lower, given) = (name.to_lowercase(), text(value, "").to_lowercase());
-        let has_login = given.contains("://") && given.contains('@') || given.contains("password=");
-        if has_login || passwords.contains(name) || SECRET_WORDS.iter().any(|it| lower.contains(it))
-        {
-            *value = json!("[hidden]");
+/// Java's worker answers with the secrets. `settings` is the table of the connector's class.
+fn hide_secrets(config: &mut Value, status: &mut Value, settings: &Value) {
+    let given = config.as_object().into_iter().flatten();
+    let given: Properties =
+        given.filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned()))).collect();
+    let Masked { config: shown, secrets } = Masked::new(&given, |_, name| {
+        let row = items(settings, "").iter().find(|it| text(it, "/name") == name);
+        Declared::of_type(row.and_then(|it| it.get("type")?.as_str()))
+    });
+    if let Some(config) = config.as_object_mut() {
+        config.extend(shown.into_iter().map(|(name, value)| (name, Value::from(value))));
+    }
+    let tasks = (0..items(status, "/tasks").len()).map(|task| format!("/tasks/{task}/trace"));
+    for pointer in tasks.chain(["/connector/trace".to_owned()]) {
+        if let Some(Value::String(trace)) = status.pointer_mut(&pointer) {
+            *trace = secrets.hide(trace);
         }
     }
 }
@@ -172,6 +176,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_secrets_in_the_answers_of_javas_worker_are_hidden() {
+        let mut config =
+            json!({"connector.class": "A", "pin": "hunter2", "url": "a://b:hunter3@c", "d": null});
+        let mut status = json!({"tasks": [{"trace": "hunter2 or hunter3"}]});
+        hide_secrets(&mut config, &mut status, &json!([{"name": "pin", "type": "PASSWORD"}]));
+        let shown = json!({"connector.class": "A", "pin": "[hidden]", "url": "a://b:[hidden]@c", "d": null});
+        assert_eq!(config, shown);
+        assert_eq!(status["tasks"][0]["trace"], "[hidden] or [hidden]");
+    }
+
+    #[test]
     fn a_row_has_the_type_without_the_config() {
         assert_eq!(row((&"a".to_owned(), &json!({"status": {"type": "sink"}})))["type"], "sink");
     }
@@ -187,9 +202,10 @@ mod tests {
     #[test]
     fn secrets_are_hidden_by_type_by_name_and_in_urls() {
         let mut config = json!({
-            "pin": "1", "database.Password": "2", "a": "x://u:3@h", "b": "x://h?password=4", "topic": "t"
+            "connector.class": "A", "topic": "t",
+            "pin": "1", "database.Password": "2", "a": "x://u:3@h", "b": "x://h?password=4"
         });
-        hide_secrets(&mut config, &json!([{"name": "pin", "type": "PASSWORD"}]));
+        hide_secrets(&mut config, &mut Value::Null, &json!([{"name": "pin", "type": "PASSWORD"}]));
         assert!(!config.to_string().contains(|it: char| it.is_ascii_digit()), "{config}");
         assert_eq!(text(&config, "/topic"), "t");
     }

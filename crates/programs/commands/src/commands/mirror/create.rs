@@ -235,7 +235,7 @@ fn warn_of_secrets(settings: &MirrorSettings) {
 /// The names of the secrets that refer to no config provider.
 fn literal_secrets(settings: &MirrorSettings) -> Vec<&str> {
     let is_literal = |name: &str, shown: &str| {
-        settings.get(name).is_some_and(|it| it != shown && !it.is_empty() && !it.contains("${"))
+        settings.get(name).is_some_and(|it| it != shown && !it.contains("${"))
     };
     settings
         .redacted()
@@ -261,9 +261,10 @@ mod tests {
             ("mirror.replication.throttled.rate", "1024"),
             ("mirror.reverse", "true"),
             ("sasl.password", "[hidden]"),
-            ("ssl.key.password", "[hidden]"),
+            ("ssl.key.password", "${env:KEY}"),
             ("topics.include", "x,y.*"),
         ];
+        let expected = expected.map(|(name, value)| (name, value.to_owned()));
         assert_eq!(settings.redacted().collect::<Vec<_>>(), expected);
         assert_eq!(literal_secrets(&settings), ["sasl.password"]);
     }

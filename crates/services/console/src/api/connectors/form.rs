@@ -2,7 +2,7 @@
 //!
 //! A check lets the plugin log in at the address in its settings, so only a user's click starts one.
 
-use super::secrets::{SECRET_WORDS, Secrets, is_address, is_secret, restore};
+use super::secrets::{masked, restore, scrubbed};
 use super::{Config, Info, ask, change, path};
 use crate::api::changes::outdated;
 use crate::calls::{Calls, Named, Nothing};
@@ -11,6 +11,7 @@ use crate::request::Request;
 use crate::services::{Kind, Link, segment};
 use crate::session::Session;
 use headwater_client::acl::Operation;
+use headwater_settings::{SECRET_WORDS, is_address, is_secret};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -123,7 +124,7 @@ async fn save(request: Arc<Request>, mut draft: ConnectorDraft) -> Outcome<Conne
     };
     match change(connect, method, &path, Some(&body)).await {
         Ok(()) => Ok(checked),
-        Err(failure) => Err(Secrets::of(connect, &config).await.scrubbed(failure)),
+        Err(failure) => Err(scrubbed(&masked(connect, &config).await.secrets, failure)),
     }
 }
 
@@ -133,7 +134,7 @@ async fn save(request: Arc<Request>, mut draft: ConnectorDraft) -> Outcome<Conne
 async fn replaced(connect: &Link, draft: &ConnectorDraft) -> Outcome<Config> {
     let Some(name) = &draft.replaces else { return Ok(Config::new()) };
     let stored = ask::<Info>(connect, "GET", &path(name)?, None).await?.settings();
-    if Secrets::of(connect, &stored).await.masked != draft.was {
+    if masked(connect, &stored).await.config != draft.was {
         return Err(outdated(format!("connector {name}")));
     }
     Ok(stored)
@@ -145,15 +146,18 @@ async fn complete(connect: &Link, draft: &mut ConnectorDraft) -> Outcome<Connect
     if let Some(name) = &draft.replaces {
         draft.config.insert("name".to_owned(), name.clone());
     }
-    let errors: BTreeMap<_, _> =
-        restore(connect, &mut draft.config, &stored).await.into_iter().collect();
-    if !errors.is_empty() {
-        return Ok(ConnectorCheck { errors, ..ConnectorCheck::default() });
+    match restore(connect, &draft.config, &stored).await {
+        Ok(whole) => draft.config = whole,
+        Err(refused) => {
+            let errors = refused.into_iter().map(|it| (it.name, it.message)).collect();
+            return Ok(ConnectorCheck { errors, ..ConnectorCheck::default() });
+        }
     }
-    let secrets = Secrets::of(connect, &draft.config).await;
-    let mut checked = validate(connect, &draft.config).await.map_err(|it| secrets.scrubbed(it))?;
+    let secrets = masked(connect, &draft.config).await.secrets;
+    let mut checked =
+        validate(connect, &draft.config).await.map_err(|it| scrubbed(&secrets, it))?;
     for text in checked.errors.values_mut().chain(&mut checked.warnings) {
-        *text = secrets.scrub(text);
+        *text = secrets.hide(text);
     }
     Ok(checked)
 }

@@ -2,7 +2,7 @@
 
 mod form;
 mod progress;
-pub(super) mod secrets;
+mod secrets;
 
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::Outcome;
@@ -11,8 +11,9 @@ use crate::session::Session;
 use axum::http::StatusCode;
 use futures_util::{StreamExt, stream};
 use headwater_client::acl::Operation;
+use headwater_settings::Masked;
 use progress::TaskDetails;
-use secrets::Secrets;
+use secrets::{masked, scrubbed};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -208,21 +209,13 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Conne
         Err(failure) if failure.status == StatusCode::NOT_FOUND => Status::default(),
         status => status?,
     };
-    let config = info.settings();
-    let secrets = Secrets::of(connect, &config).await;
+    let Masked { config, secrets } = masked(connect, &info.settings()).await;
     for part in tasks.iter_mut().chain([&mut connector]) {
-        part.trace = part.trace.as_ref().map(|text| secrets.scrub(text));
+        part.trace = part.trace.as_ref().map(|text| secrets.hide(text));
         part.details.scrub(&secrets);
     }
     let (topics, group) = (topics(connect, &name, &info).await, group(&name, &info));
-    Ok(ConnectorDetails {
-        kind: info.kind,
-        connector,
-        tasks,
-        topics,
-        group,
-        config: secrets.masked,
-    })
+    Ok(ConnectorDetails { kind: info.kind, connector, tasks, topics, group, config })
 }
 
 #[derive(Deserialize, TS)]
@@ -261,7 +254,7 @@ async fn control(session: Arc<Session>, input: ConnectorControl) -> Outcome<()> 
         // The plugin takes part in a reset, and its error may quote a secret.
         Err(failure) if rest == "/offsets" => {
             let config = ask::<Info>(connect, "GET", &path, None).await?.settings();
-            Err(Secrets::of(connect, &config).await.scrubbed(failure))
+            Err(scrubbed(&masked(connect, &config).await.secrets, failure))
         }
         outcome => outcome,
     }

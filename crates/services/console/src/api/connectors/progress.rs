@@ -1,12 +1,13 @@
 //! How far a connector has come: the facts in the status of its tasks, and its stored offsets.
 
-use super::secrets::Secrets;
+use super::secrets::{masked, scrubbed};
 use super::{Info, ask, path};
 use crate::calls::{Calls, Named};
 use crate::failure::Outcome;
 use crate::services::Kind;
 use crate::session::Session;
 use headwater_client::acl::Operation;
+use headwater_settings::Secrets;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ impl<'de> Deserialize<'de> for TaskDetails {
 
 impl TaskDetails {
     pub fn scrub(&mut self, secrets: &Secrets) {
-        self.last_error = self.last_error.as_ref().map(|text| secrets.scrub(text));
+        self.last_error = self.last_error.as_ref().map(|text| secrets.hide(text));
         self.facts.values_mut().for_each(|fact| scrub(secrets, fact));
     }
 }
@@ -56,7 +57,7 @@ impl TaskDetails {
 /// The parser of JSON bounds the depth.
 fn scrub(secrets: &Secrets, value: &mut Value) {
     match value {
-        Value::String(text) => *text = secrets.scrub(text),
+        Value::String(text) => *text = secrets.hide(text),
         Value::Array(items) => items.iter_mut().for_each(|it| scrub(secrets, it)),
         Value::Object(fields) => fields.values_mut().for_each(|it| scrub(secrets, it)),
         _ => {}
@@ -78,13 +79,13 @@ async fn offsets(session: Arc<Session>, Named { name }: Named) -> Outcome<Vec<Co
         (session.service(Kind::Connect, Operation::Describe).await?, path(&name)?);
     let config = ask::<Info>(connect, "GET", &path, None).await?.settings();
     // A source's partition may hold its URL, with the password.
-    let secrets = Secrets::of(connect, &config).await;
+    let secrets = masked(connect, &config).await.secrets;
     let answer = ask::<Answer>(connect, "GET", &format!("{path}/offsets"), None).await;
     let text = |mut value: Value| {
         scrub(&secrets, &mut value);
         value.to_string()
     };
-    let offsets = answer.map_err(|failure| secrets.scrubbed(failure))?.offsets.into_iter();
+    let offsets = answer.map_err(|failure| scrubbed(&secrets, failure))?.offsets.into_iter();
     Ok(offsets
         .map(|it| ConnectorOffset { partition: text(it.partition), offset: text(it.offset) })
         .collect())

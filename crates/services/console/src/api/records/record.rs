@@ -2,8 +2,8 @@
 //!
 //! Connect's records are known by their form, so neither the name of their topic nor a copy in another one matters.
 
-use crate::api::connectors::secrets::{MASK, is_secret, is_surely_plain};
 use headwater_protocol::records::RecordHeader;
+use headwater_settings::{HIDDEN, is_secret, is_surely_plain};
 use serde_json::Value;
 
 /// The beginnings of the keys of Connect's records that may hold a secret.
@@ -77,8 +77,8 @@ pub(in crate::api) fn masked(topic: &str, key: &[u8], value: &[u8]) -> Option<St
     let mut hide = |object: &str, hides: &dyn Fn(&str, &str) -> bool| {
         let members = shown.pointer_mut(object).and_then(Value::as_object_mut);
         for (name, value) in members.into_iter().flatten().filter(|it| !it.1.is_null()) {
-            if hides(name, value.as_str().unwrap_or(MASK)) {
-                *value = MASK.into();
+            if hides(name, value.as_str().unwrap_or(HIDDEN)) {
+                *value = HIDDEN.into();
             }
         }
     };
