@@ -2,7 +2,8 @@
 //!
 //! A caller of the REST API can send each value that a provider gives to a server of their own. So
 //! a worker without `config.providers` has the provider `env` only while it listens on loopback
-//! alone, and that provider never gives the variables that configure the platform.
+//! alone. That provider offers callers only the variables with `OFFERED_PREFIX`. A config that is
+//! stored already, or that the worker's owner has written, gets all but those that configure the platform.
 
 use headwater_connector::internal::Folders;
 use headwater_connector::{Finding, Properties};
@@ -14,6 +15,9 @@ use std::path::{Path, PathBuf};
 
 /// The beginnings of the variables that hold the platform's own settings and secrets.
 const OWN_VARIABLES: [&str; 4] = ["CONNECT_", "HEADWATER_", "KAFKA_", "SCHEMA_REGISTRY_"];
+
+/// The beginning of the variables that are meant for connectors.
+const OFFERED_PREFIX: &str = "CONNECTOR_";
 
 /// The providers of a worker.
 #[derive(Clone, Debug)]
@@ -42,6 +46,14 @@ impl Providers {
         secrets: &mut Secrets,
     ) -> Result<Properties, Finding> {
         self.listed.resolve(config, self, secrets)
+    }
+
+    /// Checks that a caller may name the variables in this text. It reads none of them.
+    pub(crate) fn offers(&self, text: &str) -> Result<(), String> {
+        if !self.is_implicit {
+            return Ok(());
+        }
+        self.listed.replace(text, &Offer(self), |_| Ok(())).map(drop)
     }
 
     pub(crate) fn has_reference(&self, text: &str) -> bool {
@@ -87,10 +99,7 @@ impl Source for Providers {
         let all = std::iter::once(name).chain(kept).collect::<Vec<_>>().join(",");
         let fix = match name {
             _ if !is_name(name) => return Ok(()),
-            "env" => format!(
-                "give the worker {setting}={all} and {setting}.env.class={PROVIDER_PACKAGE}EnvVarConfigProvider, \
-                 and list the variables that connectors may read in {setting}.env.param.allowlist.pattern"
-            ),
+            "env" => env_advice(&setting, &all),
             _ => format!("list it in the worker's {setting}, and set {setting}.{name}.class"),
         };
         Err(format!("the worker has no config provider '{name}': {fix}"))
@@ -102,6 +111,39 @@ impl Source for Providers {
             false => Ok(()),
         }
     }
+}
+
+/// The implicit provider as callers have it, without values.
+struct Offer<'a>(&'a Providers);
+
+impl Source for Offer<'_> {
+    fn env(&self, name: &str) -> Result<String, String> {
+        if name.starts_with(OFFERED_PREFIX) {
+            return Ok(String::new());
+        }
+        let setting = full_name("connect", PROVIDERS);
+        Err(format!(
+            "the worker offers connectors only variables that begin with {OFFERED_PREFIX}: \
+             rename the variable to {OFFERED_PREFIX}{name}, or {}",
+            env_advice(&setting, "env")
+        ))
+    }
+
+    fn read(&self, _: &str, _: Option<&[PathBuf]>) -> Result<String, String> {
+        Err("the implicit provider reads no files".to_owned())
+    }
+
+    fn split<'a>(&self, head: &'a str) -> Option<(&'a str, &'a str)> {
+        self.0.split(head)
+    }
+}
+
+/// Says how to list the provider `env`. `all` is the new value of the setting.
+fn env_advice(setting: &str, all: &str) -> String {
+    format!(
+        "give the worker {setting}={all} and {setting}.env.class={PROVIDER_PACKAGE}EnvVarConfigProvider, \
+         and list the variables that connectors may read in {setting}.env.param.allowlist.pattern"
+    )
 }
 
 /// Whether a provider could have this name. A text such as `${1:2}` is no reference.
@@ -159,6 +201,20 @@ mod tests {
             "config.providers=",
         ] {
             assert!(resolve(worker, "${env:PATH}").unwrap_err().contains("config.providers=env"));
+        }
+    }
+
+    #[test]
+    fn the_implicit_provider_offers_callers_only_its_prefix() {
+        let implicit = Providers::from_properties(&Properties::new()).unwrap();
+        for text in ["${env:CONNECTOR_A}", "a${topic}${env:CONNECTOR_A}b", "env:PATH"] {
+            assert_eq!(implicit.offers(text), Ok(()), "{text}");
+        }
+        for text in
+            ["${env:PATH}", "${env::PATH}", "${a${env:PATH}", "${env:CONNECTOR_A}${env:PATH}"]
+        {
+            let advice = implicit.offers(text).unwrap_err();
+            assert!(advice.contains("CONNECTOR_PATH") && advice.contains("allowlist.pattern"));
         }
     }
 

@@ -28,6 +28,9 @@ pub const CONNECT: &str = "--without registry,sql,rest,console --broker-listen 0
     --connect-set session.timeout.ms=60000 --connect-set offset.flush.timeout.ms=60000 \
     --connect-set task.shutdown.graceful.timeout.ms=100000";
 
+const ALL_VARIABLES: &str = " --connect-set config.providers=env \
+    --connect-set config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+
 pub const CENTURY_MS: u64 = 100 * 365 * 86_400_000;
 
 /// The numbers of a round's input records.
@@ -90,7 +93,10 @@ impl Platform {
     }
 
     pub fn command(&self, options: &str) -> Command {
-        let usual = program(&self.directory, &format!("{BROKER} {options}"));
+        // New connectors need a listed provider for the scenarios' variables. Those of an archive must run without it.
+        let is_new = self.format.is_none() && options.contains("--connect-listen");
+        let provider = if is_new { ALL_VARIABLES } else { "" };
+        let usual = program(&self.directory, &format!("{BROKER} {options}{provider}"));
         let mut command = Command::new(&self.program);
         command.env_clear().current_dir(&self.directory).args(usual.get_args());
         command.envs(usual.get_envs().filter_map(|(name, value)| Some((name, value?))));

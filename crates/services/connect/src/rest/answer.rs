@@ -3,6 +3,7 @@
 use crate::herder::HerderError;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use headwater_connector::{Json, json};
 use headwater_http::Denial;
 use std::fmt::Display;
@@ -15,6 +16,8 @@ pub(super) enum Refusal {
     Answer(StatusCode, String),
     /// The worker at this URL must make the change.
     NotLeader(String),
+    /// The same for a new config. The leader gets this body, because an earlier release would store a placeholder.
+    NotLeaderFor(String, Bytes),
 }
 
 impl Refusal {
@@ -44,10 +47,18 @@ impl Refusal {
         Self::failed(format_args!("The body of the request is unusable: {reason}"))
     }
 
+    /// Names the body that the leader gets, if this worker is not the leader.
+    pub fn forwarding(self, body: &Json) -> Self {
+        match self {
+            Self::NotLeader(leader) => Self::NotLeaderFor(leader, body.to_string().into()),
+            other => other,
+        }
+    }
+
     pub fn into_response(self) -> Response {
         match self {
             Self::Answer(status, message) => error_answer(status, &message),
-            Self::NotLeader(_) => error_answer(
+            Self::NotLeader(_) | Self::NotLeaderFor(..) => error_answer(
                 StatusCode::CONFLICT,
                 "The workers disagree about their leader during a rebalance. Try again.",
             ),

@@ -1,7 +1,8 @@
 //! The REST API of Kafka Connect. Each worker answers reads itself, and brings a change to the leader.
 //!
 //! `route` names the paths, and `permissions` says who may use them. `connectors`, `status`, `plugins` and `loggers` answer
-//! them, and `answer` has the forms of the answers. `catalog` serves Iceberg's protocol on the same port.
+//! them, and `answer` has the forms of the answers. `secrets` keeps passwords out of them. `catalog` serves Iceberg's
+//! protocol on the same port.
 
 mod answer;
 mod catalog;
@@ -13,6 +14,7 @@ mod permissions;
 mod plugins;
 mod replay;
 mod route;
+mod secrets;
 mod status;
 mod take_over;
 mod verify;
@@ -142,14 +144,17 @@ impl Api {
         }
         let deadline = Instant::now() + RETRY_TIME_MAX;
         loop {
-            let leader = match self.answer(caller, &route, text).await {
-                Err(Refusal::NotLeader(leader)) => leader,
+            let (leader, config) = match self.answer(caller, &route, text).await {
+                Err(Refusal::NotLeader(leader)) => (leader, None),
+                Err(Refusal::NotLeaderFor(leader, config)) => (leader, Some(config)),
                 outcome => return outcome,
             };
             if is_forwarded(&parts) {
                 return Ok(not_made(Refusal::NotLeader(leader).into_response()));
             }
-            match self.forward(&leader, &parts, body.clone()).await {
+            let has_config = config.is_some();
+            match self.forward(&leader, &parts, config.unwrap_or_else(|| body.clone())).await {
+                Ok(response) if has_config => return self.masked_answer(response).await,
                 Ok(response) => return Ok(response),
                 Err(refusal) if Instant::now() >= deadline => return Err(refusal),
                 Err(_) => sleep(RETRY_PAUSE).await,

@@ -8,6 +8,7 @@ use headwater_client::internal::Page;
 use headwater_connector::{Finding, Json, json};
 use headwater_http::{Operation, Permissions, Principal, Resource};
 use headwater_operations::iceberg::gaps::GAPS;
+use headwater_settings::Secrets;
 
 const HIDDEN_TRACE: &str = "The trace needs the permission DESCRIBE_CONFIGS on the connector.";
 
@@ -26,7 +27,8 @@ impl Api {
         stored: &ConnectorInfo,
         status: &ConnectorStatus,
     ) -> Json {
-        let part = |task, status| part_status(caller, name, task, status);
+        let secrets = self.masked(&stored.config).secrets;
+        let part = |task, status| part_status(caller, name, task, status, &secrets);
         let tasks: Json = status.tasks.iter().map(|(id, it)| part(Some(*id), it)).collect();
         let checked = may_read_config(caller, name).then(|| self.runtime.check(&stored.config));
         let warnings = checked.iter().flat_map(|it| &it.warnings);
@@ -78,8 +80,11 @@ pub(super) fn part_status(
     name: &str,
     task: Option<usize>,
     status: &Status,
+    secrets: &Secrets,
 ) -> Json {
-    let (mut trace, mut details) = (status.trace.as_deref(), status.details.clone());
+    // Java's worker, or one of an earlier release, may have written the trace.
+    let trace = status.trace.as_deref().map(|it| secrets.hide(it));
+    let (mut trace, mut details) = (trace.as_deref(), status.details.clone());
     if !may_read_config(caller, name) {
         trace = trace.and(Some(HIDDEN_TRACE));
         if let Some(Json::Object(facts)) = &mut details {

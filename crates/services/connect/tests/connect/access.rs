@@ -104,6 +104,7 @@ impl Site {
         let lines = format!(
             "authentication.method=KAFKA authentication.kafka.bootstrap.servers={}
              authentication.kafka.security.protocol=SASL_PLAINTEXT authentication.kafka.sasl.enabled.mechanisms=PLAIN
+             config.providers=env config.providers.env.class=EnvVarConfigProvider
              key.converter=StringConverter consumer.metadata.max.age.ms=1000 {more}",
             broker.bootstrap()
         );
@@ -246,7 +247,8 @@ async fn a_config_needs_the_permissions_for_all_that_it_names() {
 async fn a_caller_sees_only_what_the_acls_allow() {
     let site = Site::start("").await;
     let routed = "transforms=r transforms.r.type=RegexRouter transforms.r.regex=.* transforms.r.replacement=hr";
-    site.put("alice", "a", &format!("{GENERATOR} topic=shop {routed} pasword=hunter2")).await;
+    site.put("alice", "a", &format!("{GENERATOR} topic=shop {routed} confluent.license=hunter2"))
+        .await;
     site.put(ADMIN, "adb", "connector.class=Database").await;
     site.allow("bob", &[Operation::Describe], Resource::literal(ResourceType::Group, "connect-a"))
         .await;
@@ -258,7 +260,7 @@ async fn a_caller_sees_only_what_the_acls_allow() {
     let (of_bob, of_alice) =
         (site.ok("bob", expanded, "").await, site.ok("alice", expanded, "").await);
     assert_eq!(of_bob["a"]["status"]["tasks"][0]["state"], "FAILED");
-    for text in ["hunter2", "pasword", "topic hr", "adb"] {
+    for text in ["hunter2", "confluent.license", "topic hr", "adb"] {
         assert!(of_alice.to_string().contains(text), "{text}: {of_alice}");
         assert!(!of_bob.to_string().contains(text), "{text}: {of_bob}");
     }

@@ -94,7 +94,7 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
     [`ada:hunter2@tcp(${host})/shop`, `ada:[hidden]@tcp(${host})/shop`],
     [`https://hunter2@${host}/?token=hunter2@hunter2`, "https://[hidden]"],
     [`jdbc:oracle:thin:ada/hunter2@tcps://${host}/shop?password=hunter2@hunter2`, "jdbc:oracle:thin:ada/[hidden]"],
-    [`postgres://ada:\${env:PATH}@${host}`, `postgres://ada:\${env:PATH}@${host}`],
+    [`postgres://ada:\${env:CONNECTOR_KEY}@${host}`, `postgres://ada:\${env:CONNECTOR_KEY}@${host}`],
   ];
   const mixedAs = (side: number): Record<string, unknown> => Object.fromEntries(mixed.map((it, index) => [`mixed.${index}`, it[side]]));
   const secrets = {
@@ -104,18 +104,18 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
     "db.options": "user=ada;pwd=hunter2-pair",
     "http.headers": "Accept: */*, X-Api-Key: hunter2-header",
   };
-  await create(demo, { name: "secretive", "kafka.topic": "secretive", "db.host": host, "api.token": "${env:PATH}", ...secrets });
+  await create(demo, { name: "secretive", "kafka.topic": "secretive", "db.host": host, "api.token": "${env:CONNECTOR_KEY}", ...secrets });
   const answers: Promise<string>[] = [];
   page.on("response", (it) => it.url().includes("/api/") && answers.push(it.text().catch(() => "")));
   await page.goto(`${demo.url}/connectors/secretive`);
   await expect(page.getByRole("row", { name: /db.url/ })).toContainText(`postgres://ada:[hidden]@${host}/shop?password=[hidden]&tls=on`);
-  await expect(page.getByRole("row", { name: /api.token/ })).toContainText("${env:PATH}");
+  await expect(page.getByRole("row", { name: /api.token/ })).toContainText("${env:CONNECTOR_KEY}");
 
   let dialog = await open(page, "Edit");
   await dialog.getByLabel("kafka.topic").fill("secretive-too");
   await dialog.getByRole("button", { name: "Save" }).click();
   await expect(dialog).toHaveCount(0);
-  expect(await stored(demo, "secretive")).toMatchObject({ "kafka.topic": "secretive-too", ...secrets });
+  expect(await stored(demo, "secretive")).toMatchObject({ "kafka.topic": "secretive-too", ...mixedAs(1), "db.password": "[hidden]" });
   await expect(page.getByRole("table", { name: "settings" })).toContainText("secretive-too");
 
   dialog = await open(page, "Edit");
@@ -131,7 +131,7 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   expect(was).toMatchObject(mixedAs(1));
   const data = { replaces: "secretive", was, config: { ...GENERATOR, "kafka.topic": "[hidden]" } };
   const moved = (await (await page.request.post(`${demo.url}/api/connectors.save`, { data })).json()) as ConnectorCheck;
-  expect(moved.errors["kafka.topic"]).toContain("Type the secret");
+  expect(moved.errors["kafka.topic"]).toContain("send the whole value");
   await page.close();
   const seen = (await Promise.all(answers)).join();
   expect(seen).toContain("[hidden]");
@@ -143,7 +143,7 @@ test("an edit does not overwrite a newer one", async ({ page, demo }) => {
   const config = { ...GENERATOR, name: "contested", "kafka.topic": "contested", "db.password": "first" };
   const change = async (more: Record<string, string>): Promise<void> => {
     await demo.shell(`headwater connector apply - <<'EOF'\n${JSON.stringify({ ...config, ...more })}\nEOF`);
-    await expect.poll(() => stored(demo, "contested")).toMatchObject(more);
+    await expect.poll(() => stored(demo, "contested")).toMatchObject({ ...more, "db.password": "[hidden]" });
   };
   await create(demo, config);
   await page.goto(`${demo.url}/connectors/contested`);
@@ -153,7 +153,7 @@ test("an edit does not overwrite a newer one", async ({ page, demo }) => {
   await expect(page.locator("table[aria-label=settings]")).toContainText("4711");
   await dialog.getByRole("button", { name: "Save" }).click();
   await expect(dialog.getByRole("alert")).toContainText("Someone else changed connector contested");
-  expect(await stored(demo, "contested")).toEqual({ ...config, "random.seed": "4711" });
+  expect(await stored(demo, "contested")).toEqual({ ...config, "random.seed": "4711", "db.password": "[hidden]" });
 
   // A newer secret is no conflict, because the edit keeps it.
   await page.reload();
@@ -161,7 +161,7 @@ test("an edit does not overwrite a newer one", async ({ page, demo }) => {
   await dialog.getByLabel("kafka.topic").fill("contested-mine");
   await change({ "random.seed": "4711", "db.password": "second" });
   await dialog.getByRole("button", { name: "Save" }).click();
-  await expect.poll(() => stored(demo, "contested")).toMatchObject({ "kafka.topic": "contested-mine", "db.password": "second" });
+  await expect.poll(() => stored(demo, "contested")).toMatchObject({ "kafka.topic": "contested-mine", "db.password": "[hidden]" });
   await demo.shell("headwater connector delete contested");
 });
 

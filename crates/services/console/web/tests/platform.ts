@@ -31,7 +31,8 @@ export interface Platform {
 /** Runs `headwater-platform` until its console serves. `known` has the addresses of parts that run elsewhere. `log` names a file in its folder for the whole log. */
 export async function start(words: (folder: string) => string[], known: Record<string, string> = {}, log?: string): Promise<Platform> {
   const folder = mkdtempSync(join(tmpdir(), "console-"));
-  const child = spawn(PLATFORM, [...words(folder), "--log-level", log ? "info" : "error"], { cwd: folder, stdio: ["ignore", "pipe", "pipe"] });
+  const variables = { ...process.env, CONNECTOR_KEY: "key-of-the-tests" };
+  const child = spawn(PLATFORM, [...words(folder), "--log-level", log ? "info" : "error"], { cwd: folder, env: variables, stdio: ["ignore", "pipe", "pipe"] });
   if (log) child.stderr.pipe(createWriteStream(join(folder, log)));
   else child.stderr.on("data", (bytes) => process.stderr.write(bytes));
   const ended = once(child, "exit");
