@@ -5,7 +5,9 @@
 
 pub mod balancer;
 pub mod clock;
+pub mod entries;
 pub mod group;
+pub mod hidden;
 pub mod memory;
 pub mod mirror;
 pub mod monitoring;

@@ -1,7 +1,7 @@
 //! The planner's output: moves with their reasons, and the problems that no move can fix.
 
 use crate::problems::message;
-use headwater_types::{BrokerId, TopicId};
+use headwater_types::{BrokerId, TopicId, hidden};
 use serde_json::{Value, json};
 
 /// Each list of moves in a [`Status`] is cut to this length.
@@ -192,6 +192,21 @@ impl Status {
         Self { problems: vec![Problem { kind, message, topics: Vec::new() }], ..self.clone() }
     }
 
+    /// The same status with the names under which a client sees the topics.
+    #[must_use]
+    pub fn renamed(&self, shown: impl Fn(&str) -> String) -> Self {
+        let mut status = self.clone();
+        for one in status.running.iter_mut().chain(&mut status.planned).chain(&mut status.recent) {
+            one.topic = shown(&one.topic);
+        }
+        for Problem { message, topics, .. } in &mut status.problems {
+            let named = |word: &str| topics.iter().any(|it| it == word).then(|| shown(word));
+            *message = hidden::redact(message, named);
+            *topics = topics.iter().map(|topic| shown(topic)).collect();
+        }
+        status
+    }
+
     /// The form in which a broker sends it to clients. Later releases may add fields, but must keep these.
     pub fn to_json(&self) -> String {
         let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Value>();
@@ -225,5 +240,32 @@ impl Status {
             "notes": self.notes,
         });
         status.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renamed_status_keeps_its_moves_and_problems_without_the_names() {
+        let of = |topic: &str| {
+            let one = Move {
+                topic: topic.to_owned(),
+                topic_id: TopicId::ZERO,
+                partition: 0,
+                from: Vec::new(),
+                to: Vec::new(),
+                bytes: None,
+                reason: Reason::Heal,
+            };
+            let kind = ProblemKind::NoLeader;
+            let message = message(kind, &format!("{topic}-0, shop-1"));
+            let problems =
+                vec![Problem { kind, message, topics: vec![topic.into(), "shop".into()] }];
+            let (running, planned, recent) = (vec![one.clone()], vec![one.clone()], vec![one]);
+            Status { running, planned, recent, problems, ..Status::default() }
+        };
+        assert_eq!(of("pay").renamed(|name| name.replace("pay", "?")), of("?"));
     }
 }

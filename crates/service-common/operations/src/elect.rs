@@ -70,6 +70,11 @@ pub async fn plan(
         })
     });
     let mut report = Report { partitions: rows.collect(), errors: Vec::new() };
+    let hidden = selection.hidden_keys(&layout);
+    let hidden = hidden.iter().filter_map(|key| layout.partitions.get(key));
+    if let count @ 1.. = hidden.filter(|one| candidates(election, &layout, one).is_some()).count() {
+        report.errors.push(Error::HiddenPartitions(count));
+    }
     refuse_empty_winners(admin, &layout, &mut report).await;
     Ok(Plan { election, report })
 }

@@ -66,6 +66,17 @@ pub enum Error {
         /// Its partitions that have no leader and no other replica.
         stranded: Vec<PartitionKey>,
     },
+    /// A drain cannot move these replicas.
+    #[error("broker {broker} holds {} of topics that you may not describe", counted(*.count, "replica"))]
+    HiddenReplicas {
+        /// The broker.
+        broker: BrokerId,
+        /// The number of such replicas.
+        count: usize,
+    },
+    /// An operation on all topics cannot change so many of their partitions.
+    #[error("this also concerns {} of topics that you may not describe", counted(*.0, "partition"))]
+    HiddenPartitions(usize),
     /// The broker must be stopped first.
     #[error("broker {0} still runs")]
     BrokerRuns(BrokerId),

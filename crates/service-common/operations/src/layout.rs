@@ -1,6 +1,7 @@
 //! Where a cluster's replicas are: the operations that judge or move them begin here.
 
 use crate::Error;
+use crate::listing::Listing;
 use headwater_client::admin::{
     BrokerDescription, ConfigResource, DescribeCluster, DescribeConfigs, DescribeLogDirs,
     ListPartitionReassignments, LogDirDescription, PartitionDescription, PartitionKey,
@@ -8,6 +9,7 @@ use headwater_client::admin::{
 };
 use headwater_client::{AdminClient, AdminError, CallError};
 use headwater_protocol::ApiKey;
+use headwater_types::hidden::is_alias;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,8 +28,10 @@ pub type Moving = BTreeMap<PartitionKey, Reassignment>;
 pub struct Layout {
     /// All registered brokers, fenced ones too.
     pub brokers: BTreeMap<BrokerId, BrokerDescription>,
-    /// All partitions, those of internal topics too.
+    /// All partitions, those of internal and hidden topics too.
     pub partitions: BTreeMap<PartitionKey, PartitionDescription>,
+    /// The aliases of the topics that the caller may not describe, each with its `min.insync.replicas`.
+    pub hidden: BTreeMap<String, usize>,
     /// The running reassignments.
     pub moving: Moving,
 }
@@ -58,9 +62,10 @@ impl Layout {
     /// Asks for all but the reassignments, which only an active controller can tell.
     pub async fn read_without_controller(admin: &AdminClient) -> Result<Self, Error> {
         let Self { brokers, .. } = Self::read_brokers(admin).await?;
-        let names: Vec<_> =
-            admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
-        Ok(Self { brokers, partitions: partitions(admin, names).await?, moving: Moving::new() })
+        let Listing { visible, hidden, mut hidden_partitions } = Listing::read(admin).await?;
+        let mut partitions = partitions(admin, visible).await?;
+        partitions.append(&mut hidden_partitions);
+        Ok(Self { brokers, partitions, hidden, moving: Moving::new() })
     }
 
     /// The brokers that are not fenced.
@@ -73,13 +78,20 @@ impl Layout {
         self.brokers.get(&id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// The topics, as resources with configs.
+    /// The topics that the caller may describe, as resources with configs.
     pub fn topics(&self) -> Vec<ConfigResource> {
         self.partitions
             .keys()
-            .filter(|key| key.partition == 0)
+            .filter(|key| key.partition == 0 && !is_alias(&key.topic))
             .map(|key| ConfigResource::topic(&key.topic))
             .collect()
+    }
+
+    /// Each topic's `min.insync.replicas`.
+    pub async fn minimums(&self, admin: &AdminClient) -> Result<BTreeMap<String, usize>, Error> {
+        let values = config_values(admin, self.topics(), "min.insync.replicas").await?.into_iter();
+        let values = values.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?)));
+        Ok(values.chain(self.hidden.clone()).collect())
     }
 
     /// The rack of a broker.
@@ -248,7 +260,7 @@ impl Layout {
         Self {
             brokers: (1..).zip(racks.chars()).map(broker).collect(),
             partitions: (0..).zip(partitions).map(partition).collect(),
-            moving: Moving::new(),
+            ..Self::default()
         }
     }
 }

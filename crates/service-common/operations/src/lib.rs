@@ -32,6 +32,7 @@ mod error;
 pub mod groups;
 pub mod iceberg;
 mod layout;
+mod listing;
 pub mod mirror;
 pub mod reassign;
 mod remedies;

@@ -45,6 +45,12 @@ impl Error {
             Error::HoldsReplicas { broker, .. } => {
                 &format!("`headwater cluster drain {broker}` moves them away")
             }
+            Error::HiddenReplicas { .. } => {
+                "it needs DESCRIBE on all its topics: `headwater acl add PRINCIPAL describe topic '*'`"
+            }
+            Error::HiddenPartitions(_) => {
+                "name your topics, or get DESCRIBE on all: `headwater acl add PRINCIPAL describe topic '*'`"
+            }
             Error::BrokerRuns(id) => {
                 &format!("stop it once `headwater cluster health --before-stop {id}` agrees")
             }

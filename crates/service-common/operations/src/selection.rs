@@ -3,6 +3,7 @@
 use crate::Error;
 use crate::layout::Layout;
 use headwater_client::admin::PartitionKey;
+use headwater_types::hidden::is_alias;
 
 /// Some partitions. The default is all, those of internal topics too.
 #[derive(Clone, Debug, Default)]
@@ -23,18 +24,30 @@ impl Selection {
         Self { partitions, ..self }
     }
 
-    /// The chosen partitions, in order.
+    /// The chosen partitions that the caller may describe, in order.
     pub(crate) fn keys(&self, layout: &Layout) -> Result<Vec<PartitionKey>, Error> {
         for topic in &self.topics {
             for &partition in [0].iter().chain(&self.partitions) {
                 check_exists(layout, &PartitionKey::new(topic, partition))?;
             }
         }
-        let is_selected = |key: &&PartitionKey| {
-            (self.topics.is_empty() || self.topics.contains(&key.topic))
-                && (self.partitions.is_empty() || self.partitions.contains(&key.partition))
-        };
-        Ok(layout.partitions.keys().filter(is_selected).cloned().collect())
+        let keys = layout.partitions.keys();
+        Ok(keys.filter(|key| self.has(key) && !is_alias(&key.topic)).cloned().collect())
+    }
+
+    /// The other chosen partitions, under their aliases.
+    pub(crate) fn hidden_keys(&self, layout: &Layout) -> Vec<PartitionKey> {
+        layout
+            .partitions
+            .keys()
+            .filter(|key| self.has(key) && is_alias(&key.topic))
+            .cloned()
+            .collect()
+    }
+
+    fn has(&self, key: &PartitionKey) -> bool {
+        (self.topics.is_empty() || self.topics.contains(&key.topic))
+            && (self.partitions.is_empty() || self.partitions.contains(&key.partition))
     }
 }
 

@@ -106,7 +106,7 @@ table! {
     "POST" "drain.start", "drain a broker", Cluster(Alter), BROKER;
     "POST" "drain.list", "list one's own drains", Login, NONE;
     "POST" "mirrors.list", "list mirrors", Cluster(Describe), NONE,
-        "shows only the topics with DESCRIBE, and the text of findings only with ALTER on the cluster";
+        "shows only the topics with DESCRIBE, and the text of findings only with ALTER on the cluster and DESCRIBE on all topics";
 
     "POST" "acls.list", "list ACLs", Cluster(Describe), NONE;
     "POST" "acls.add", "add ACLs", Cluster(Alter), ACLS;

@@ -22,6 +22,7 @@ struct Field {
     /// The type, or that of the elements.
     kind: String,
     is_array: bool,
+    is_nullable: bool,
     versions: RangeInclusive<i16>,
     default: Option<String>,
     fields: Vec<Field>,
@@ -74,6 +75,7 @@ fn fields(lines: &[&str], parent: usize) -> Vec<Field> {
             name: words[0].to_owned(),
             kind: kind.to_owned(),
             is_array: words[1].starts_with("[]"),
+            is_nullable: words[1].ends_with('?') || words.contains(&"nullable"),
             versions: words.get(2).and_then(|word| range(word)).unwrap_or(0..=i16::MAX),
             default: words.windows(2).find(|pair| pair[0] == "=").map(|pair| pair[1].to_owned()),
             fields: fields(lines, shared.unwrap_or(line)),
@@ -104,6 +106,15 @@ impl Api {
 
     /// The request with its header. `serial` makes its new names unique.
     pub fn frame(&self, filling: Filling, topic_id: TopicId, serial: usize) -> Vec<u8> {
+        self.build(filling, topic_id, serial, false)
+    }
+
+    /// The same, but with `is_null` the long array is null, if it may be.
+    pub fn frame_with_null(&self, filling: Filling, topic_id: TopicId, is_null: bool) -> Vec<u8> {
+        self.build(filling, topic_id, 0, is_null)
+    }
+
+    fn build(&self, filling: Filling, topic_id: TopicId, serial: usize, is_null: bool) -> Vec<u8> {
         let mut found = Vec::new();
         arrays(&self.fields, filling.version, &mut found);
         // The tenant keeps its own topic.
@@ -112,6 +123,7 @@ impl Api {
             filling: Filling { is_known, ..filling },
             is_flexible: filling.version >= self.flexible_from,
             long_array: found.get(filling.long_array).copied(),
+            is_null,
             topic_id,
             serial,
         };
@@ -128,6 +140,7 @@ struct Builder<'a> {
     filling: Filling,
     is_flexible: bool,
     long_array: Option<&'a Field>,
+    is_null: bool,
     topic_id: TopicId,
     serial: usize,
 }
@@ -140,6 +153,10 @@ impl Builder<'_> {
                 continue;
             }
             let is_long = self.long_array.is_some_and(|long| std::ptr::eq(long, field));
+            if is_long && self.is_null && field.is_nullable {
+                out.extend(if self.is_flexible { &[0][..] } else { &[0xff; 4] });
+                continue;
+            }
             // An assignment would contradict the number of partitions.
             let usual = usize::from(field.name != "Assignments");
             let wanted = if is_long { self.filling.shape.count } else { usual };

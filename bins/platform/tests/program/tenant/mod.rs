@@ -8,8 +8,8 @@
 //! The test reads the anonymous resident memory, because the code of an unoptimised program takes half of the limit, and
 //! the kernel can evict it. The end checks that the memory has returned.
 
-mod any_api;
-mod client;
+pub mod any_api;
+pub mod client;
 mod honest;
 mod requests;
 mod services;

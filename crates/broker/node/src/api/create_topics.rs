@@ -65,10 +65,14 @@ pub(super) fn handle(
                 apply_defaults(&mut topic, defaults);
             }
             let configs = overrides_of(topic.configs.iter().map(|set| (&set.name, &set.value)));
-            if let Err(refusal) = check_store(call, &topic.name, &configs) {
-                waiting.results.push(error_result(topic.name, refusal));
-                continue;
-            }
+            let checked = configs.and_then(|it| check_store(call, &topic.name, &it).map(|()| it));
+            let configs = match checked {
+                Ok(configs) => configs,
+                Err(refusal) => {
+                    waiting.results.push(error_result(topic.name, refusal));
+                    continue;
+                }
+            };
             let (name, topic) = (topic.name.clone(), new_topic(topic));
             let added = if request.validate_only { 0 } else { call.partitions_of(&topic) };
             if let Err(refusal) =
@@ -196,7 +200,12 @@ fn apply_outcome(
     let created = match outcome {
         Ok(created) => created,
         Err(error) => {
-            *result = error_result(std::mem::take(&mut result.name), refusal_of(error));
+            let (code, mut message) = refusal_of(error);
+            // A collision names another topic.
+            if code == ErrorCode::InvalidTopicException {
+                message = message.map(|text| call.shown_text(&text));
+            }
+            *result = error_result(std::mem::take(&mut result.name), (code, message));
             return;
         }
     };

@@ -1,6 +1,7 @@
 //! Handles DescribeLogDirs, which lists this broker's log directories with their disk usage and replicas (KIP-113).
 //!
-//! The work runs as a background job, because the sizes of unopened logs are read from disk.
+//! The work runs as a background job, because the sizes of unopened logs are read from disk. A hidden topic is listed
+//! under its alias, so that a broker with replicas never looks empty.
 
 use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};
@@ -10,6 +11,7 @@ use crate::storage::log_dir::BrokerLogDir;
 use crate::waiting::after_job;
 use headwater_protocol::extension::balancer::{BalancerState, Downtime, Reserve, Traffic};
 use headwater_protocol::extension::clock::ClockReading;
+use headwater_protocol::extension::entries::IneffectiveEntry;
 use headwater_protocol::extension::memory::{BudgetMemory, NodeMemory};
 use headwater_protocol::extension::monitoring::NodeHealth;
 use headwater_protocol::extension::{Compaction, WaitingProducer};
@@ -18,8 +20,9 @@ use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use headwater_protocol::wire::Str;
+use headwater_security::acl::derived::topic_of_subject;
 use headwater_settings::{Budget, Usage};
-use headwater_types::{ErrorCode, Now, PartitionIndex, TopicPartition};
+use headwater_types::{ErrorCode, Now, PartitionIndex, TopicPartition, hidden};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -31,6 +34,9 @@ pub(super) fn handle(
     let operation = if is_balancer { Operation::ClusterAction } else { Operation::Describe };
     if !call.allows_on_cluster(operation) {
         return HandlerResult::Now(error_response(ErrorCode::ClusterAuthorizationFailed));
+    }
+    if IneffectiveEntry::is_requested(&request.unknown_tagged_fields) {
+        return super::ineffective_entries::describe(call);
     }
     // Answer at once, because a wait for the disks would blur the time.
     if ClockReading::is_requested(&request.unknown_tagged_fields)
@@ -56,10 +62,10 @@ pub(super) fn handle(
         call.node.health().add_to(&mut response.unknown_tagged_fields);
     }
     if NodeMemory::is_requested(&request.unknown_tagged_fields) {
-        describe_memory(call.node, now).add_to(&mut response.unknown_tagged_fields);
+        describe_memory(call, now).add_to(&mut response.unknown_tagged_fields);
     }
     if BalancerState::is_requested(&request.unknown_tagged_fields) {
-        call.node.balancer_state(&call.view).add_to(&mut response.unknown_tagged_fields);
+        balancer_state(call).add_to(&mut response.unknown_tagged_fields);
     }
     if is_balancer {
         let counted = Downtime::find_all(&request.unknown_tagged_fields);
@@ -68,12 +74,48 @@ pub(super) fn handle(
     }
     let measure = measure_job(call.node, &call.view, partitions, details, now);
     let job = move || DescribeLogDirsResponse { results: measure(), ..response };
-    after_job(call, job, |_, response| HandlerResult::Now(response.unwrap_or_else(error_response)))
+    after_job(call, job, move |call, response| {
+        let mut response = response.unwrap_or_else(error_response);
+        // The balancer plans for all topics.
+        if !is_balancer {
+            response.results.iter_mut().for_each(|result| hide_topics(call, result));
+        }
+        HandlerResult::Now(response)
+    })
+}
+
+fn hide_topics(call: &Call<'_>, result: &mut DescribeLogDirsResult) {
+    for topic in &mut result.topics {
+        topic.name = call.shown_name(&topic.name);
+    }
+    result.topics.sort_by(|one, other| one.name.cmp(&other.name));
+}
+
+fn balancer_state(call: &Call<'_>) -> BalancerState {
+    call.node.balancer_state(&call.view, |name| call.shown_name(name).to_string())
+}
+
+/// The name of a holder of memory. It may be cut, or stand for a family of names.
+fn shown_holder(call: &Call<'_>, budget: Budget, name: String) -> String {
+    let is_shown = match budget {
+        Budget::Replicas | Budget::ProducerIds => {
+            let prefix = name.trim_end_matches('*');
+            let mut family = call.view.image.topics().filter(|it| it.name.starts_with(prefix));
+            call.view.image.topic_id(&name).is_some() && call.may_describe(&name)
+                || family.all(|topic| call.may_describe(&topic.name))
+        }
+        Budget::Schemas => call.may_describe(topic_of_subject(&name)),
+        Budget::Connectors | Budget::Groups | Budget::Transactions => {
+            return call.shown_text(&name).to_string();
+        }
+        _ => true,
+    };
+    if is_shown { name } else { hidden::NAMELESS.to_owned() }
 }
 
 /// Describes the memory pool for `cluster memory` and `cluster health`.
-fn describe_memory(node: &Node, now: Now) -> NodeMemory {
-    let number = |bytes: usize| bytes as u64;
+fn describe_memory(call: &Call<'_>, now: Now) -> NodeMemory {
+    let (node, number) = (call.node, |bytes: usize| bytes as u64);
     let budget = |usage: Usage| BudgetMemory {
         name: usage.name.to_owned(),
         used_bytes: number(usage.used_bytes),
@@ -85,7 +127,11 @@ fn describe_memory(node: &Node, now: Now) -> NodeMemory {
             usage.budget,
             Budget::Frames | Budget::Compaction | Budget::Decompression | Budget::HttpRequests
         ),
-        holders: usage.holders.into_iter().map(|(name, bytes)| (name, number(bytes))).collect(),
+        holders: usage
+            .holders
+            .into_iter()
+            .map(|(name, bytes)| (shown_holder(call, usage.budget, name), number(bytes)))
+            .collect(),
     };
     let (budgets, pool) = (node.memory_usage(now).into_iter().map(budget).collect(), node.memory());
     let (used_bytes, ceiling_bytes) = pool.used_and_ceiling();
@@ -172,7 +218,7 @@ fn requested_partitions(call: &Call<'_>, request: &DescribeLogDirsRequest) -> Ve
     let Some(topics) = &request.topics else { return held.values().map(Arc::clone).collect() };
     let mut keys = BTreeSet::new();
     for topic in topics {
-        let Some(id) = call.view.image.topic_id(&topic.topic) else { continue };
+        let Some(id) = call.requested_topic_id(&topic.topic) else { continue };
         let indexes = topic.partitions.iter().map(|&index| PartitionIndex(index));
         let requested = indexes.map(|partition| TopicPartition { topic: id, partition });
         keys.extend(requested.filter(|key| held.contains_key(key)));

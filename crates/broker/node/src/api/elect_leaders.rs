@@ -15,7 +15,6 @@ use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
     TopicPartitions,
 };
-use headwater_protocol::wire::Str;
 use headwater_types::topics::NAME_CHARS_MAX;
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
@@ -191,25 +190,30 @@ fn apply_results(
 }
 
 /// Builds the results of a request for all partitions. They list every topic, but only the partitions that needed an
-/// election.
+/// election. A hidden topic is listed only if it has such a partition.
 fn results_for_all_topics(
     call: &Call<'_>,
     elected: Vec<(TopicPartition, ItemResult<()>)>,
 ) -> Vec<ReplicaElectionResult> {
     let mut by_topic: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (topic_partition, outcome) in elected {
+        let (error, message) = code_and_message(outcome);
+        let message = message.map(|text| call.shown_text(&text));
         by_topic
             .entry(topic_partition.topic)
             .or_default()
-            .push(result(topic_partition.partition.0, code_and_message(outcome)));
+            .push(result(topic_partition.partition.0, (error, message)));
     }
-    let topics = call.view.image.topics_by_name().map(|topic| {
+    let topics = call.view.image.topics_by_name().filter_map(|topic| {
         let partition_result = by_topic.remove(&topic.id).unwrap_or_default();
-        ReplicaElectionResult {
-            topic: Str::from(&*topic.name),
+        if partition_result.is_empty() && !call.may_describe(&topic.name) {
+            return None;
+        }
+        Some(ReplicaElectionResult {
+            topic: call.shown_topic(&topic.name, topic.id),
             partition_result,
             ..ReplicaElectionResult::default()
-        }
+        })
     });
     topics.collect()
 }

@@ -4,7 +4,7 @@
 use super::configs::BROKER_LOGGER;
 use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};
-use headwater_metadata::image::{ConfigResourceKind, Image};
+use headwater_metadata::image::ConfigResourceKind;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
@@ -38,12 +38,11 @@ pub(super) fn handle(
     if kinds.iter().any(|kind| !KINDS.contains(kind)) {
         return HandlerResult::Now(request.refused(ErrorCode::UnsupportedVersion, None));
     }
-    let image = &call.view.image;
     let config_resources = KINDS
         .into_iter()
         .filter(|kind| kinds.is_empty() || kinds.contains(kind))
         .flat_map(|kind| {
-            names(image, kind).into_iter().map(move |resource_name| ConfigResource {
+            names(call, kind).into_iter().map(move |resource_name| ConfigResource {
                 resource_name,
                 resource_type: kind,
                 ..ConfigResource::default()
@@ -56,11 +55,16 @@ pub(super) fn handle(
     })
 }
 
-/// The names of all resources of a kind: every topic and unfenced broker, and for other kinds those that have a config
-/// set.
-fn names(image: &Image, kind: i8) -> Vec<Str> {
+/// The names of all resources of a kind: each topic that the sender may describe, each unfenced broker, and for other
+/// kinds those that have a config set.
+fn names(call: &Call<'_>, kind: i8) -> Vec<Str> {
+    let image = &call.view.image;
     match kind {
-        TOPIC => image.topics_by_name().map(|topic| Str::from(&*topic.name)).collect(),
+        TOPIC => image
+            .topics_by_name()
+            .filter(|topic| call.may_describe(&topic.name))
+            .map(|topic| Str::from(&*topic.name))
+            .collect(),
         BROKER | BROKER_LOGGER => image
             .brokers()
             .filter(|broker| !broker.fenced)

@@ -19,6 +19,12 @@ pub(super) fn handle(
     })
 }
 
+/// Connect names the group of a topic's Iceberg table after the topic.
+fn is_of_hidden_table(call: &Call<'_>, group: &str) -> bool {
+    let topic = group.strip_prefix("connect-iceberg-");
+    topic.is_some_and(|it| call.view.image.topic_id(it).is_some() && !call.may_describe(it))
+}
+
 fn merge_responses(call: &Call<'_>, responses: Vec<Response>) -> ListGroupsResponse {
     let mut all = ListGroupsResponse::default();
     for response in responses.into_iter().filter_map(response_of!(ListGroups)) {
@@ -34,11 +40,11 @@ fn merge_responses(call: &Call<'_>, responses: Vec<Response>) -> ListGroupsRespo
             }
         }
     }
-    if !call.has_cluster_permission(Operation::Describe) {
-        all.groups.retain(|group| {
-            call.would_allow(Operation::Describe, Resource::Group(&group.group_id))
-        });
-    }
+    let lists_all = call.has_cluster_permission(Operation::Describe);
+    all.groups.retain(|group| {
+        lists_all && !is_of_hidden_table(call, &group.group_id)
+            || call.would_allow(Operation::Describe, Resource::Group(&group.group_id))
+    });
     let sizes =
         all.groups.iter().map(|one| LISTED_BYTES + one.group_id.len() + one.protocol_type.len());
     if !call.node.memory.admits_response(&call.view, sizes.sum()) {

@@ -1,19 +1,18 @@
 //! ListPartitionReassignments: the reassignments in progress (KIP-455).
 //!
 //! Tools treat an unlisted partition as fully reassigned. So the broker first catches up with the controller, because
-//! another broker may just have begun the reassignment.
+//! another broker may just have begun the reassignment. For the same reason a hidden topic is listed under its alias, and a
+//! request that names one is refused.
 
-use super::support::{CLUSTER_NOT_ALLOWED, early_refusal, outcome, refusal_of};
+use super::support::{CLUSTER_NOT_ALLOWED, TOPIC_NOT_ALLOWED, early_refusal, outcome, refusal_of};
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, ReassignPartitions};
-use headwater_metadata::image::Image;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeSet;
 
@@ -23,6 +22,9 @@ pub(super) fn handle(
 ) -> HandlerResult<ListPartitionReassignmentsResponse> {
     let refusal = match call.allows_on_cluster(Operation::Describe) {
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
+        true if request.topics.iter().flatten().any(|topic| !call.may_describe(&topic.name)) => {
+            Some((ErrorCode::TopicAuthorizationFailed, Some(TOPIC_NOT_ALLOWED)))
+        }
         true => early_refusal(0, request.timeout_ms),
     };
     if let Some((error, message)) = refusal {
@@ -35,17 +37,17 @@ pub(super) fn handle(
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
     AwaitCommand::park(deadline_ms, move |call, wake| {
         match outcome(wake, Some).map_err(refusal_of) {
-            Ok(_) => list(&call.view.image, &request),
+            Ok(_) => list(call, &request),
             Err((error, message)) => request.refused(error, message),
         }
     })
 }
 
 fn list(
-    image: &Image,
+    call: &Call<'_>,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let mut named = BTreeSet::new();
+    let (image, mut named) = (&call.view.image, BTreeSet::new());
     for requested in request.topics.iter().flatten() {
         let Some(topic) = image.topic_named(&requested.name) else { continue };
         let exists =
@@ -69,7 +71,7 @@ fn list(
             })
             .collect();
         (!partitions.is_empty()).then(|| OngoingTopicReassignment {
-            name: Str::from(&*topic.name),
+            name: call.shown_topic(&topic.name, topic.id),
             partitions,
             ..OngoingTopicReassignment::default()
         })

@@ -5,8 +5,10 @@ use super::support::RESPONSE_ITEMS_MAX;
 use crate::authorizer::{Operation, Resource};
 use crate::auto_create;
 use crate::call::{Call, HandlerResult};
+use crate::settings::topic_config;
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_metadata::image::{BrokerImage, Endpoint, PartitionImage, TopicImage};
+use headwater_protocol::extension::hidden;
 use headwater_protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
@@ -132,12 +134,37 @@ fn invalid_request_response(named: &[MetadataRequestTopic]) -> MetadataResponse 
 }
 
 fn all_topics(call: &Call<'_>, request: &MetadataRequest) -> Vec<MetadataResponseTopic> {
-    call.view
-        .image
-        .topics_by_name()
-        .filter(|topic| call.would_allow(Operation::Describe, Resource::Topic(&topic.name)))
-        .map(|topic| described_topic(call, request, topic))
-        .collect()
+    let lists_hidden = hidden::is_requested(&request.unknown_tagged_fields)
+        && call.would_allow(Operation::Describe, Resource::Cluster);
+    let mut topics = Vec::new();
+    for topic in call.view.image.topics_by_name() {
+        if call.may_describe(&topic.name) {
+            topics.push(described_topic(call, request, topic));
+        } else if lists_hidden {
+            topics.push(hidden_topic(call, request, topic));
+        }
+    }
+    if lists_hidden {
+        // The order by the real names would hint at them.
+        topics.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+    topics
+}
+
+/// A topic under its alias, so that a drain and the health checks count its replicas.
+fn hidden_topic(
+    call: &Call<'_>,
+    request: &MetadataRequest,
+    topic: &TopicImage,
+) -> MetadataResponseTopic {
+    let name = Some(call.shown_topic(&topic.name, topic.id));
+    let mut described = MetadataResponseTopic { name, ..described_topic(call, request, topic) };
+    let config = topic_config(call.node.server(), &call.view.image, call.node.me(), topic);
+    hidden::add_min_in_sync(
+        &mut described.unknown_tagged_fields,
+        config.min_insync_replicas.into(),
+    );
+    described
 }
 
 fn requested_topic(

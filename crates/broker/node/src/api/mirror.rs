@@ -3,8 +3,8 @@
 //! The request may hold secrets, so error messages never quote a setting. Queries to the source cluster are left to the
 //! broker's I/O layer (the shell): see `mirror_state.rs`.
 
-use super::mirror_recovery;
 use super::support::{CLUSTER_NOT_ALLOWED, early_refusal, outcome, refusal_of, refusal_of_size};
+use super::{mirror_recovery, mirror_visibility};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::node::Node;
@@ -29,7 +29,7 @@ use headwater_protocol::messages::mirror::{
 };
 use headwater_protocol::records::crc32c;
 use headwater_protocol::wire::Str;
-use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, Ticket, TopicPartition};
+use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, Ticket, TopicPartition, hidden};
 use std::collections::BTreeSet;
 
 /// The maximum length of a finding or an error in a response. The limit is needed because they may quote text from the
@@ -40,29 +40,41 @@ const SAME_CLUSTER: &str = "The source has the id of this cluster. A cluster can
     shares its id through a backup or through cluster.id. Check the source's address, or mirror into a new cluster with \
     empty log directories and an id of its own.";
 
+const NEEDS_DESCRIBE: Str =
+    Str::from_static("Topic authorization failed. This needs DESCRIBE on the mirror's topics.");
+
 pub(super) type ActionResult = Result<HandlerResult<MirrorResponse>, CommandError>;
 
 pub(super) fn handle(call: &mut Call<'_>, request: MirrorRequest) -> HandlerResult<MirrorResponse> {
     let items = request.topics.len() + request.settings.len();
     let not_allowed = Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));
+    // The broker that copies group offsets asks the leaders for the progress of named topics.
+    let is_of_node = request.action == action::DESCRIBE
+        && !request.topics.is_empty()
+        && call.would_allow(Operation::ClusterAction, Resource::Cluster);
     let refusal = match request.action {
         action::DESCRIBE_TOPICS => refusal_of_size(items),
-        // The broker that copies group offsets asks the leaders for the progress of named topics.
-        action::DESCRIBE
-            if !request.topics.is_empty()
-                && call.would_allow(Operation::ClusterAction, Resource::Cluster) =>
-        {
-            None
-        }
+        action::DESCRIBE if is_of_node => None,
         action::DESCRIBE if call.allows_on_cluster(Operation::Describe) => None,
         action::DESCRIBE => not_allowed,
+        _ if request.topics.iter().any(|name| hidden::is_alias(name)) => {
+            Some((ErrorCode::TopicAuthorizationFailed, Some(NEEDS_DESCRIBE)))
+        }
         _ if call.allows_on_cluster(Operation::Alter) => early_refusal(items, request.timeout_ms),
         _ => not_allowed,
     };
     if let Some((error, message)) = refusal {
         return HandlerResult::Now(request.refused(error, message));
     }
-    run_action(call, &request).unwrap_or_else(|error| HandlerResult::Now(respond(Err(error))))
+    match run_action(call, &request) {
+        Ok(HandlerResult::Now(response))
+            if !is_of_node && request.action != action::DESCRIBE_TOPICS =>
+        {
+            HandlerResult::Now(mirror_visibility::shown(call, response))
+        }
+        Ok(result) => result,
+        Err(error) => HandlerResult::Now(mirror_visibility::shown(call, respond(Err(error)))),
+    }
 }
 
 fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
@@ -79,7 +91,9 @@ fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
             let mut mirrors = describe(call, &name)?;
             for mirror in mirrors.iter_mut().filter(|_| !named.is_empty()) {
                 mirror.topics.retain(|topic| named.contains(&*topic.name));
-                if !call.would_allow(Operation::Describe, Resource::Cluster) {
+                let may_see_texts = call.would_allow(Operation::Describe, Resource::Cluster)
+                    && call.may_describe_all();
+                if call.would_allow(Operation::ClusterAction, Resource::Cluster) && !may_see_texts {
                     (mirror.settings, mirror.findings) = (Vec::new(), Vec::new());
                 }
             }
@@ -206,8 +220,9 @@ fn submit(
     deadline_ms: Option<u64>,
 ) -> HandlerResult<MirrorResponse> {
     call.command(Command::Mirror { name, change });
-    AwaitCommand::park(deadline_ms, |_, wake| {
-        respond(outcome(wake, CommandReply::into_items).map(|_| Vec::new()))
+    AwaitCommand::park(deadline_ms, |call, wake| {
+        let response = respond(outcome(wake, CommandReply::into_items).map(|_| Vec::new()));
+        mirror_visibility::shown(call, response)
     })
 }
 
@@ -223,6 +238,7 @@ struct PendingProbe {
 impl PendingProbe {
     fn begin(mut self, call: &mut Call<'_>) -> ActionResult {
         check_nodes_support(&call.view.image, version::MIRRORS)?;
+        headwater_metadata::effect::check_mirror(&call.view.image, &self.name, &self.settings)?;
         let mut settings = MirrorSettings::default();
         let is_creation = matches!(self.action, action::CHECK | action::CREATE);
         if !is_creation {
@@ -232,8 +248,11 @@ impl PendingProbe {
             check_topic_name(&self.name).map_err(|_| invalid(text))?;
             self.settings.0.retain(|_, value| !value.is_empty());
         }
-        settings.0.extend(self.settings.0.clone());
-        settings.0.retain(|_, value| !value.is_empty());
+        let settings = settings.changed_by(&self.settings).map_err(invalid)?;
+        // The metadata must get a secret in the place of its placeholder.
+        for (name, value) in &mut self.settings.0 {
+            *value = settings.get(name).unwrap_or_default().to_owned();
+        }
         let (name, is_thorough) = (self.name.clone(), self.action == action::CHECK);
         let Some(ticket) = call.ticket() else { return Ok(HandlerResult::Close) };
         let (checks_fence, recovering) = (self.action == action::CHECK_FENCE, Vec::new());
@@ -321,8 +340,11 @@ impl Parked for PendingProbe {
             _ => return Progress::Pending,
         };
         match probed.and_then(|probed| self.finish(call, probed)) {
-            Ok(response) => Progress::Handled(response),
-            Err(error) => Progress::Done(respond(Err(error))),
+            Ok(HandlerResult::Now(response)) => {
+                Progress::Done(mirror_visibility::shown(call, response))
+            }
+            Ok(result) => Progress::Handled(result),
+            Err(error) => Progress::Done(mirror_visibility::shown(call, respond(Err(error)))),
         }
     }
 
@@ -431,7 +453,7 @@ fn describe_topics(call: &Call<'_>, names: &[Str]) -> Vec<DescribedMirror> {
     names
         .into_iter()
         .filter_map(|name| image.mirror_topic(name))
-        .filter(|entry| call.would_allow(Operation::Describe, Resource::Topic(&entry.name)))
+        .filter(|entry| call.may_describe(&entry.name))
         .take(most)
         .map(|entry| {
             let mut topic = topic_of(image, entry);

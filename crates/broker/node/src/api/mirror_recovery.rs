@@ -1,6 +1,7 @@
 //! The actions of the Mirror API that plan a recovery, and describe the recorded cuts.
 
 use super::mirror::{ActionResult, find, respond};
+use super::mirror_visibility;
 use crate::call::{Call, HandlerResult};
 use crate::node::Node;
 use crate::outbox::Wake;
@@ -25,7 +26,7 @@ pub(super) fn describe_cuts(call: &Call<'_>, name: &str) -> ActionResult {
                 records: Some(cut.records),
                 leader_epoch: cut.leader_epoch.0,
             };
-            described.push(step.describe(&entry.name));
+            described.push(step.describe(&call.shown_name(&entry.name)));
         }
     }
     Ok(HandlerResult::Now(respond(Ok(described))))
@@ -57,17 +58,19 @@ struct PendingPlan;
 impl Parked for PendingPlan {
     type Response = MirrorResponse;
 
-    fn resume(&mut self, _call: &mut Call<'_>, wake: Wake) -> Progress<MirrorResponse> {
-        Progress::Done(respond(match wake {
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<MirrorResponse> {
+        let response = respond(match wake {
             Wake::MirrorProbed(probed) => probed.map(|probed| {
-                probed.recovery.iter().map(|(topic, step)| step.describe(topic)).collect()
+                let steps = probed.recovery.iter();
+                steps.map(|(topic, step)| step.describe(&call.shown_name(topic))).collect()
             }),
             Wake::Deadline => {
                 let text = "The clusters could not be compared in time. Nothing was changed.";
                 Err(CommandError::new(ErrorCode::RequestTimedOut, text))
             }
             _ => return Progress::Pending,
-        }))
+        });
+        Progress::Done(mirror_visibility::shown(call, response))
     }
 
     fn unregister(&mut self, node: &Node, ticket: Ticket) {

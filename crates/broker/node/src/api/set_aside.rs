@@ -1,7 +1,7 @@
 //! SetAside: Headwater's own API, which lists and reads the records that were taken out of their logs. It changes nothing.
 //!
-//! ALTER on the cluster gives access to all items. READ on a topic gives access to that topic's items, but not to those
-//! of an earlier topic with its name. A request names an item only by an id, which the broker looks for in its own list.
+//! ALTER on the cluster gives access to the items of all topics that the sender may describe. READ on a topic gives access
+//! to that topic's items, but not to those of an earlier topic with its name. A request names an item only by an id, which the broker looks for in its own list.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
@@ -81,9 +81,21 @@ fn in_job(
     call: &mut Call<'_>,
     job: impl FnOnce() -> SetAsideResponse + Send + 'static,
 ) -> HandlerResult<SetAsideResponse> {
-    after_job(call, job, |_, response| {
-        HandlerResult::Now(response.unwrap_or_else(|error| refusal(error, "The disk is too slow.")))
+    after_job(call, job, |call, response| {
+        let response = response.unwrap_or_else(|error| refusal(error, "The disk is too slow."));
+        HandlerResult::Now(hide_topics(call, response))
     })
+}
+
+/// Leaves out the items of topics that the sender may not describe, and says so.
+fn hide_topics(call: &Call<'_>, mut response: SetAsideResponse) -> SetAsideResponse {
+    let count = response.items.len();
+    response.items.retain(|item| call.may_describe(&item.topic));
+    response.is_filtered |= response.items.len() < count;
+    for text in response.problems.iter_mut().chain(&mut response.error_message) {
+        *text = call.shown_text(text);
+    }
+    response
 }
 
 /// The items that a request asks for, and that its sender may see.

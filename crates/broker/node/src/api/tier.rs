@@ -4,7 +4,7 @@
 
 use super::create_topics::may_create;
 use super::support::{Refusal, early_refusal};
-use crate::authorizer::{Operation, Resource};
+use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
@@ -12,7 +12,7 @@ use headwater_protocol::Refuse;
 use headwater_protocol::extension::tier::{action, backup_tag, store_tag};
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
 use headwater_protocol::wire::{Str, TaggedFields};
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, hidden};
 
 const TOO_LATE: Str =
     Str::from_static("The work in the store has not ended in time. Allow a longer timeout.");
@@ -22,6 +22,9 @@ const NEEDS_ALTER: Str =
     Str::from_static("Cluster authorization failed. This needs ALTER on the cluster.");
 const NEEDS_CREATE: Str =
     Str::from_static("Topic authorization failed. This needs CREATE on each restored topic.");
+
+const NEEDS_ALL_TOPICS: Str =
+    Str::from_static("Topic authorization failed. This needs DESCRIBE on all topics.");
 
 pub(super) fn handle(call: &mut Call<'_>, request: TierRequest) -> HandlerResult<TierResponse> {
     if let Some((error, message)) = refusal(call, &request) {
@@ -53,6 +56,11 @@ fn refusal(call: &Call<'_>, request: &TierRequest) -> Option<Refusal> {
     if !call.allows_on_cluster(needed) {
         return Some((ErrorCode::ClusterAuthorizationFailed, Some(denial)));
     }
+    // A backup has the names, configs and offsets of all topics.
+    let is_hidden = request.action == action::READ_BACKUP && !call.may_describe_all();
+    if is_hidden || request.topics.iter().any(|name| hidden::is_alias(name)) {
+        return Some((ErrorCode::TopicAuthorizationFailed, Some(NEEDS_ALL_TOPICS)));
+    }
     early_refusal(request.topics.len(), request.timeout_ms).or_else(|| {
         let is_denied = request.action == action::RESTORE
             && !request.topics.iter().all(|name| may_create(call, name));
@@ -69,18 +77,54 @@ impl Parked for PendingTierRequest {
     type Response = TierResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<TierResponse> {
-        let mut response = match wake {
+        let response = match wake {
             Wake::Tier(response) => *response,
             Wake::Deadline => {
                 TierRequest::default().refused(ErrorCode::RequestTimedOut, Some(TOO_LATE))
             }
             _ => return Progress::Pending,
         };
-        if self.action == action::STATUS {
-            response.topics.retain(|topic| {
-                call.would_allow(Operation::Describe, Resource::Topic(&topic.name))
-            });
+        if self.action == action::LIST_BACKUPS || call.may_describe_all() {
+            return Progress::Done(response);
         }
-        Progress::Done(response)
+        Progress::Done(hide_topics(call, response))
     }
+}
+
+/// Keeps hidden topics under their aliases, so that neither a status nor a restore looks complete without them.
+fn hide_topics(call: &Call<'_>, mut response: TierResponse) -> TierResponse {
+    // An operator must see all losses before accepting them.
+    let losses = text_of(&response.unknown_tagged_fields, store_tag::LOSSES);
+    if losses.is_some_and(|json| *call.shown_text(&json) != *json) {
+        let error = ErrorCode::TopicAuthorizationFailed;
+        return TierRequest::default().refused(error, Some(NEEDS_ALL_TOPICS));
+    }
+    let shown = |text: &str| call.shown_text(text);
+    response.error_message = response.error_message.as_deref().map(shown);
+    response.store_problem = response.store_problem.as_deref().map(shown);
+    change_texts(&mut response.unknown_tagged_fields, shown);
+    for topic in response.topics.iter_mut().filter(|topic| !call.may_describe(&topic.name)) {
+        // A stored topic may have no id in this cluster.
+        let id = call.view.image.topic_id(&topic.name).unwrap_or(topic.tier_id);
+        let alias = hidden::alias(id);
+        let name = std::mem::replace(&mut topic.name, alias.as_str().into());
+        let shown = |text: &str| Str::from(text.replace(&*name, &alias));
+        change_texts(&mut topic.unknown_tagged_fields, shown);
+        for partition in &mut topic.partitions {
+            partition.problem = partition.problem.as_deref().map(shown);
+        }
+    }
+    response
+}
+
+fn change_texts(fields: &mut TaggedFields, change: impl Fn(&str) -> Str) {
+    for tag in [backup_tag::PROBLEM, store_tag::MISSING] {
+        if let Some(text) = text_of(fields, tag) {
+            fields.insert(tag, change(&text).to_string().into());
+        }
+    }
+}
+
+fn text_of(fields: &TaggedFields, tag: u32) -> Option<String> {
+    fields.get(tag).map(|bytes| String::from_utf8_lossy(bytes).into_owned())
 }

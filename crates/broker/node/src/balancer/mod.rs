@@ -248,8 +248,12 @@ impl Node {
         self.replication.move_throttle.copied_bytes()
     }
 
-    /// The balancer's state, for a client.
-    pub(crate) fn balancer_state(&self, view: &View) -> BalancerState {
+    /// The balancer's state, for a client. `shown` gives the name under which the client sees a topic.
+    pub(crate) fn balancer_state(
+        &self,
+        view: &View,
+        shown: impl Fn(&str) -> String,
+    ) -> BalancerState {
         let mode = mode(self, view);
         let is_enabled = mode == Mode::On;
         match runner_of(&view.image) {
@@ -260,9 +264,9 @@ impl Node {
             }
             _ => match self.balancer_status().filter(|status| status.is_enabled == is_enabled) {
                 Some(status) if self.quorum().leader.is_none() => {
-                    BalancerState::Running(status.without_quorum().to_json())
+                    BalancerState::Running(status.without_quorum().renamed(shown).to_json())
                 }
-                Some(status) => BalancerState::Running(status.to_json()),
+                Some(status) => BalancerState::Running(status.renamed(shown).to_json()),
                 None => BalancerState::Starting,
             },
         }

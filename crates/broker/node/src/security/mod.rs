@@ -6,6 +6,7 @@ pub(crate) mod authorization;
 mod certificates;
 pub(crate) mod login;
 pub(crate) mod token_expiry;
+mod visibility;
 
 use crate::authorizer::Authorizer;
 use crate::node::{Node, View};

@@ -1,4 +1,4 @@
-//! The resources that hold a topic's records under another name.
+//! The resources that follow the ACLs of a topic: its records under another name, and its subjects.
 
 use super::{Acl, Operation, Resource, ResourceType};
 
@@ -40,6 +40,11 @@ pub fn early_mark_of(dead_letters: &str) -> Option<Acl> {
     entry(EARLY_MARKER, dead_letters)
 }
 
+/// Whether an ACL is one of those two entries.
+pub(super) fn is_mark(acl: &Acl) -> bool {
+    [MARKER, EARLY_MARKER].contains(&acl.principal()) && acl.resource().name.starts_with(DELETED)
+}
+
 fn entry(principal: &str, dead_letters: &str) -> Option<Acl> {
     topic_of_dead_letters(dead_letters)?;
     let name = deleted_rows_of(dead_letters);
@@ -49,4 +54,38 @@ fn entry(principal: &str, dead_letters: &str) -> Option<Acl> {
 /// The inverse of [`deleted_rows_of`].
 pub(super) fn topic_of_deleted_rows(name: &str) -> Option<&str> {
     name.strip_prefix(DELETED)
+}
+
+/// The subject without its context, and without its last hyphen and what follows. That fits `TOPIC-key`, `TOPIC-value`
+/// and `TOPIC-RECORD`, because a record's name has no hyphen. Any other subject counts as a topic of its own name.
+pub fn topic_of_subject(mut subject: &str) -> &str {
+    // The registry reads `:.::.b:x` as `:.b:x`, and `:.b` as `:.b:`. All spellings of a subject must give one topic.
+    while let Some(rest) = subject.strip_prefix(":.") {
+        subject = rest.split_once(':').map_or("", |(_, name)| name);
+    }
+    subject.rsplit_once('-').map_or(subject, |(topic, _)| topic)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_follows_its_topic() {
+        for (subject, topic) in [
+            ("orders-value", "orders"),
+            ("shop-orders-key", "shop-orders"),
+            ("orders-value-value", "orders-value"),
+            ("orders-com.example.Order", "orders"),
+            (":.eu-west:orders-value", "orders"),
+            (":.eu-west:orders", "orders"),
+            (":.::.b:orders-value", "orders"),
+            (":.::.::.b:orders-value", "orders"),
+            (":.eu-west", ""),
+            (":a:orders-value", ":a:orders"),
+            ("com.example.Order", "com.example.Order"),
+        ] {
+            assert_eq!(topic_of_subject(subject), topic);
+        }
+    }
 }

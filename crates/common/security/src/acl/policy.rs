@@ -128,6 +128,18 @@ impl Policy {
         })
     }
 
+    /// Whether the access is allowed on each resource of its type that could exist, ignoring the name in `access`. It
+    /// scans all ACLs.
+    pub fn allows_on_all(&self, acls: Option<&Acls>, access: &Access<'_>) -> bool {
+        let allows = |name: &str| self.decide(acls, &Access { name, ..*access }).is_allowed();
+        let resources = acls.into_iter().flat_map(Acls::iter).map(Acl::resource);
+        let mut resources = resources.filter(|it| {
+            it.kind == access.resource_type && topic_of_deleted_rows(it.name).is_none()
+        });
+        // Only the ACLs for `*` apply to the empty name. Any other ACL can close its own names.
+        self.is_super_user(access.principal) || allows("") && resources.all(|it| allows(it.name))
+    }
+
     /// Decides whether the access is allowed on at least one resource of its type, ignoring the name in `access`. Kafka
     /// calls this `authorizeByResourceType`. Except for WRITE on topics, it may scan every resource of the type.
     pub fn decide_for_some<'a>(&self, acls: Option<&'a Acls>, access: &Access<'_>) -> Decision<'a> {

@@ -6,6 +6,7 @@
 mod audit;
 mod authorizer;
 mod budget;
+mod hidden;
 mod permissions;
 mod routes;
 

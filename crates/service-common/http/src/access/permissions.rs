@@ -4,6 +4,7 @@ use super::audit::{self, TARGET};
 use super::authorizer::{ENABLED, Rules};
 use axum::http::StatusCode;
 use headwater_security::Principal;
+pub use headwater_security::acl::derived::topic_of_subject;
 use headwater_security::acl::derived::{deleted_rows_of, mark_of, topic_of_dead_letters};
 use headwater_security::acl::{Access, CLUSTER, Operation, ResourceType};
 use headwater_settings::full_name;
@@ -56,16 +57,6 @@ impl fmt::Display for Resource<'_> {
             Self::Connector(name) => write!(formatter, "the connector {name}"),
         }
     }
-}
-
-/// The subject without its context, and without its last hyphen and what follows. That fits `TOPIC-key`, `TOPIC-value`
-/// and `TOPIC-RECORD`, because a record's name has no hyphen. Any other subject counts as a topic of its own name.
-pub fn topic_of_subject(mut subject: &str) -> &str {
-    // The registry reads `:.::.b:x` as `:.b:x`, and `:.b` as `:.b:`. All spellings of a subject must give one topic.
-    while let Some(rest) = subject.strip_prefix(":.") {
-        subject = rest.split_once(':').map_or("", |(_, name)| name);
-    }
-    subject.rsplit_once('-').map_or(subject, |(topic, _)| topic)
 }
 
 /// A caller lacks a permission, or the service cannot read the ACLs.
@@ -162,6 +153,14 @@ impl Permissions {
                 && self.allows(operation, Resource::Cluster))
     }
 
+    /// Whether the caller may describe each topic that could exist.
+    pub fn may_describe_all_topics(&self) -> bool {
+        let Some(rules) = &self.rules else { return true };
+        let (principal, host) = (self.principal.as_str(), Ipv4Addr::UNSPECIFIED.into());
+        let access = Access::new(principal, host, Operation::Describe, ResourceType::Topic, "");
+        rules.policy.allows_on_all(Some(&rules.acls), &access)
+    }
+
     /// Whether the caller may send a request for another user.
     pub(super) fn may_forward(&self) -> bool {
         self.allows(Operation::ClusterAction, Resource::Cluster)
@@ -254,29 +253,5 @@ fn object(resource: Resource<'_>) -> String {
 impl fmt::Debug for Permissions {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Permissions").field("of", &self.principal).finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_subject_follows_its_topic() {
-        for (subject, topic) in [
-            ("orders-value", "orders"),
-            ("shop-orders-key", "shop-orders"),
-            ("orders-value-value", "orders-value"),
-            ("orders-com.example.Order", "orders"),
-            (":.eu-west:orders-value", "orders"),
-            (":.eu-west:orders", "orders"),
-            (":.::.b:orders-value", "orders"),
-            (":.::.::.b:orders-value", "orders"),
-            (":.eu-west", ""),
-            (":a:orders-value", ":a:orders"),
-            ("com.example.Order", "com.example.Order"),
-        ] {
-            assert_eq!(topic_of_subject(subject), topic);
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the state of the automatic balancer, and previews the loss of brokers.
 
 use crate::Error;
-use crate::layout::{LOOK_EVERY, Layout, PROBE_TIMEOUT, config_values, timed_out};
+use crate::layout::{LOOK_EVERY, Layout, PROBE_TIMEOUT, timed_out};
 use crate::reassign::planner::{EMPTIED, MAINTENANCE, Planner};
 use headwater_client::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::{AdminClient, AdminError, Destination, Refusal, Subject};
@@ -218,8 +218,7 @@ pub async fn preview_loss(
     let mut layout = Layout::read(admin).await?;
     layout.probe(admin).await;
     let lost = lost_brokers(&layout, brokers, racks)?;
-    let minimums =
-        config_values(admin, layout.topics(), "min.insync.replicas").await.unwrap_or_default();
+    let minimums = layout.minimums(admin).await.unwrap_or_default();
     let (status, bytes) = Planner::new(admin, &layout).await?.preview_loss(&lost, &minimums);
     let Status { mut brokers, planned, planned_count, problems, .. } = parse(&status.to_json())?;
     // Only the running balancer measures traffic.
@@ -243,8 +242,7 @@ pub async fn preview_loss(
     for (key, partition) in &layout.partitions {
         let is_led = !is_frozen || partition.leader.as_ref().is_some_and(survives);
         let left = partition.in_sync.iter().filter(|id| is_led && survives(id)).count();
-        let minimum =
-            minimums.get(&ConfigResource::topic(&key.topic)).and_then(|text| text.parse().ok());
+        let minimum = minimums.get(&key.topic).copied();
         let is_under =
             minimum.map(|minimum| (1..layout.original(key).len().min(minimum)).contains(&left));
         offline += usize::from(left == 0);

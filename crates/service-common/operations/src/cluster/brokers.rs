@@ -11,7 +11,7 @@ use headwater_client::{AdminClient, AdminError};
 pub enum Depth {
     /// The brokers and their disks. All counts of replicas are 0. The cost does not grow with the topics.
     Disks,
-    /// Also the replicas of the topics that the caller may describe.
+    /// Also the replicas.
     Replicas,
 }
 

@@ -3,17 +3,19 @@
 use crate::Error;
 use crate::layout::{Layout, PROBE_TIMEOUT, config_values};
 use crate::reassign::planner::{ALL_FOLDERS, CORDONED, Planner};
-use crate::reassign::{Plan, Purpose};
+use crate::reassign::{LISTING_TIMEOUT, Plan, Purpose};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
-use headwater_client::admin::ConfigResource;
-use headwater_types::BrokerId;
+use headwater_client::admin::{ConfigResource, DescribeLogDirs};
+use headwater_types::hidden::is_alias;
+use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Plans the moves. The broker is cordoned when they start.
 ///
 /// # Errors
-/// The cluster does not answer or does not know the broker, or the others are too few or have no room.
+/// The cluster does not answer or does not know the broker, the others are too few or have no room, or the
+/// caller may not describe all topics on it.
 pub async fn plan(admin: &AdminClient, broker: BrokerId) -> Result<Plan, Error> {
     plan_all(admin, &[broker]).await
 }
@@ -30,8 +32,40 @@ pub async fn plan_all(admin: &AdminClient, brokers: &[BrokerId]) -> Result<Plan,
             return Err(Error::NoSuchNode(broker));
         }
     }
+    for &broker in brokers.iter().filter(|&&id| layout.is_active(id)) {
+        check_unlisted(admin, &layout, broker).await?;
+    }
     let targets = Planner::new(admin, &layout).await?.drain(brokers)?;
     Ok(Plan::new(admin, layout, targets, Purpose::Drain(brokers.to_vec())).await)
+}
+
+/// Apache Kafka and Headwater 0.1.4 leave hidden topics out of the layout, but list their replicas.
+async fn check_unlisted(
+    admin: &AdminClient,
+    layout: &Layout,
+    broker: BrokerId,
+) -> Result<(), Error> {
+    let listed = admin.describe_log_dirs(DescribeLogDirs { brokers: vec![broker], replicas: None });
+    let folders = tokio::time::timeout(LISTING_TIMEOUT, listed).await.unwrap_or_default();
+    let replicas = folders.into_values().flatten().flatten().flat_map(|it| it.replicas.into_keys());
+    let unlisted: Vec<_> = replicas
+        .filter(|key| !is_alias(&key.topic) && !layout.partitions.contains_key(key))
+        .collect();
+    if unlisted.is_empty() {
+        return Ok(());
+    }
+    // The others belong to topics that were created or deleted a moment ago.
+    let names: BTreeSet<_> = unlisted.iter().map(|key| key.topic.clone()).collect();
+    let mut denied = admin.describe_topics(names).await;
+    denied.retain(|_, outcome| {
+        outcome
+            .as_ref()
+            .is_err_and(|it| it.error_code() == Some(ErrorCode::TopicAuthorizationFailed))
+    });
+    match unlisted.iter().filter(|key| denied.contains_key(&key.topic)).count() {
+        0 => Ok(()),
+        count => Err(Error::HiddenReplicas { broker, count }),
+    }
 }
 
 /// The number of replicas on each of `brokers` that has any. An unknown broker has none.

@@ -3,7 +3,7 @@
 use super::reports::Reports;
 use super::services::Services;
 use super::{drain, identity, quorum};
-use crate::layout::{Layout, Moving, PROBE_TIMEOUT, config_values, moving};
+use crate::layout::{Layout, Moving, PROBE_TIMEOUT, moving};
 use crate::reassign::throttle::throttled_topics;
 use crate::{Error, tier};
 use headwater_client::admin::{
@@ -109,10 +109,8 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
     // The probe may have waited for a broker that was restarting, and that has left its in-sync sets meanwhile.
     let latest = Layout::read_without_controller(admin).await?;
     unresponsive.retain(|id| running.contains(id) && latest.is_active(*id));
-    layout.partitions = latest.partitions;
-    let minimums = config_values(admin, layout.topics(), "min.insync.replicas").await?.into_iter();
-    let minimums =
-        minimums.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?))).collect();
+    (layout.partitions, layout.hidden) = (latest.partitions, latest.hidden);
+    let minimums = layout.minimums(admin).await?;
     let active: Vec<_> = layout.active().collect();
     Ok(Survey {
         cluster_id: cluster.cluster_id.unwrap_or_default(),

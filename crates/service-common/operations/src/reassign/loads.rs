@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A broker needs longer to list all its replicas than to answer a probe.
-const LISTING_TIMEOUT: Duration = PROBE_TIMEOUT.saturating_mul(4);
+pub(crate) const LISTING_TIMEOUT: Duration = PROBE_TIMEOUT.saturating_mul(4);
 
 /// The working log directories of the brokers that have answered.
 #[derive(Default)]

@@ -7,6 +7,7 @@ pub(crate) mod pinning;
 pub(crate) mod planner;
 pub mod throttle;
 
+pub(crate) use loads::LISTING_TIMEOUT;
 pub(crate) use moves::Purpose;
 pub use moves::{Plan, Report, Row};
 pub use planner::Targets;
@@ -46,7 +47,14 @@ pub async fn plan(
 ) -> Result<Plan, Error> {
     let mut layout = Layout::read(admin).await?;
     layout.probe(admin).await;
-    let keys = selection.keys(&layout)?;
+    let mut keys = selection.keys(&layout)?;
+    let hidden = selection.hidden_keys(&layout);
+    match change {
+        Change::Running => keys.extend(hidden),
+        Change::Each(_) => {}
+        _ if hidden.is_empty() => {}
+        _ => return Err(Error::HiddenPartitions(hidden.len())),
+    }
     let purpose = match &change {
         Change::To(_) => Purpose::Place(keys.clone()),
         Change::Each(targets) => Purpose::Place(targets.keys().cloned().collect()),

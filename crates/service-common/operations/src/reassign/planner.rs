@@ -9,6 +9,7 @@ use headwater_balancer::{
 use headwater_client::AdminClient;
 use headwater_client::admin::{ConfigResource, PartitionKey};
 use headwater_types::BrokerId;
+use headwater_types::hidden::is_alias;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -100,6 +101,12 @@ impl<'a> Planner<'a> {
 
     /// Replaces some brokers in all their partitions.
     pub fn drain(&self, brokers: &[BrokerId]) -> Result<Targets, Error> {
+        for &broker in brokers {
+            let count = self.layout.held_by(broker).filter(|key| is_alias(&key.topic)).count();
+            if count > 0 {
+                return Err(Error::HiddenReplicas { broker, count });
+            }
+        }
         let moves =
             self.sparing_emptied(|cluster| balancer::drain(cluster, &self.settings, brokers))?;
         Ok(self.targets(brokers.iter().flat_map(|&id| self.layout.held_by(id)), moves))
@@ -131,11 +138,10 @@ impl<'a> Planner<'a> {
     pub fn preview_loss(
         mut self,
         lost: &[BrokerId],
-        minimums: &BTreeMap<ConfigResource, String>,
+        minimums: &BTreeMap<String, usize>,
     ) -> (Status, Option<u64>) {
         for Topic { name, partitions, .. } in &mut self.cluster.topics {
-            let minimum =
-                minimums.get(&ConfigResource::topic(&*name)).and_then(|it| it.parse().ok());
+            let minimum = minimums.get(name).copied();
             for one in partitions {
                 one.min_in_sync = one.replicas.len().min(minimum.unwrap_or(0));
             }

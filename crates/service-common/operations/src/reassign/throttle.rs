@@ -8,6 +8,7 @@ use headwater_client::AdminClient;
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, PartitionKey,
 };
+use headwater_types::hidden::is_alias;
 use headwater_types::topics::CONFIG_VALUE_BYTES_MAX;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -75,6 +76,9 @@ pub async fn plan(admin: &AdminClient, change: Change) -> Result<Plan, Error> {
     let values = match change {
         Change::Rate(_) if layout.moving.is_empty() => return Err(Error::NothingMoves),
         Change::Rate(rate) => {
+            if let count @ 1.. = layout.moving.keys().filter(|key| is_alias(&key.topic)).count() {
+                return Err(Error::HiddenPartitions(count));
+            }
             throttled(&layout, layout.moving.keys().collect(), &Targets::new(), Some(rate))
         }
         Change::Off => {
@@ -154,19 +158,21 @@ pub(super) async fn release(
     alter(admin, values).await
 }
 
-/// The running moves that their topics list as throttled. The balancer's moves need no config, and remove none.
+/// The running moves that their topics list as throttled. The balancer's moves need no config, and remove none. The moves
+/// of hidden topics may be throttled, so they count.
 async fn still_throttled<'l>(admin: &AdminClient, layout: &'l Layout) -> Vec<&'l PartitionKey> {
     let ([of_leaders, _], topic) =
         (REPLICAS, |key: &PartitionKey| ConfigResource::topic(&key.topic));
-    let topics = layout.moving.keys().map(topic).collect();
+    let topics = layout.moving.keys().filter(|key| !is_alias(&key.topic)).map(topic).collect();
     let Ok(lists) = config_values(admin, topics, of_leaders).await else {
         return layout.moving.keys().collect();
     };
     let is_listed = |key: &&PartitionKey| {
         let prefix = format!("{}:", key.partition);
-        lists.get(&topic(key)).is_some_and(|list| {
-            list == "*" || list.split(',').any(|one| one.trim().starts_with(&prefix))
-        })
+        is_alias(&key.topic)
+            || lists.get(&topic(key)).is_some_and(|list| {
+                list == "*" || list.split(',').any(|one| one.trim().starts_with(&prefix))
+            })
     };
     layout.moving.keys().filter(is_listed).collect()
 }
@@ -190,7 +196,8 @@ fn throttled(
     planned: &Targets,
     rate: Option<i64>,
 ) -> Values {
-    let running = running.into_iter().map(|key| (key.clone(), layout.target(key)));
+    let running = running.into_iter().filter(|key| !is_alias(&key.topic));
+    let running = running.map(|key| (key.clone(), layout.target(key)));
     let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for (key, to) in running.chain(planned.clone()).collect::<Targets>() {
         let from = layout.original(&key);

@@ -254,7 +254,7 @@ async fn a_mirror_names_only_what_the_user_may_see() {
     let mut settings: BTreeMap<_, _> = source.properties().into_iter().collect();
     settings.insert("mirror.sync.interval.ms".to_owned(), "100".to_owned());
     headwater_operations::mirror::create(&site.admin, "old", &settings).await.unwrap();
-    site.allow(&[("bob", LOOK), ("alice", "DESCRIBE topic orders, ALTER cluster")]).await;
+    site.allow(&[("bob", ALTER), ("alice", "DESCRIBE topic *, ALTER cluster")]).await;
     let console = site.console_as_node(&site.users_file(["bob", "alice"].into_iter())).await;
     let form = site.console_with_form("").await;
     let with_form = (form.log_in("bob").await, form.log_in("alice").await);

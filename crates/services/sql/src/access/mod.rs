@@ -2,6 +2,7 @@
 //!
 //! `rules` lists the statements, `objects` decides on the objects of the catalog, and `statement` checks a statement.
 
+mod hidden;
 mod objects;
 mod rules;
 mod schemas;
@@ -115,7 +116,7 @@ impl Caller {
         operation: Operation,
         topics: impl IntoIterator<Item = &'a String>,
     ) -> Outcome {
-        topics.into_iter().try_for_each(|topic| self.need(operation, Resource::Topic(topic)))
+        topics.into_iter().try_for_each(|topic| self.need_on_source(operation, topic))
     }
 
     /// Waits until the caller has lost the permission on one of the topics, or the login.

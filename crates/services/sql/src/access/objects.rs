@@ -18,7 +18,7 @@ impl Caller {
         let outcome = match ends(catalog, key) {
             Some((sources, sink)) => self
                 .need_on_topics(Operation::Read, sources.iter().map(|source| &source.topic))
-                .and_then(|()| self.need(Operation::Write, Resource::Topic(&sink.topic))),
+                .and_then(|()| self.need_on_source(Operation::Write, &sink.topic)),
             None if is_type || catalog.damaged().any(|(damaged, _)| damaged == key) => {
                 self.need(Operation::Alter, Resource::Cluster)
             }
@@ -33,7 +33,7 @@ impl Caller {
     /// Requires the permission to see a stream, table or query, if it exists.
     pub fn need_sight(&self, content: &Content, key: &str) -> Outcome {
         match ends(&content.catalog, key).filter(|_| !self.owns(content, key)) {
-            Some((_, sink)) => self.need(Operation::Describe, Resource::Topic(&sink.topic)),
+            Some((_, sink)) => self.need_on_source(Operation::Describe, &sink.topic),
             None => Ok(()),
         }
     }

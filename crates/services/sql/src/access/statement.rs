@@ -41,7 +41,11 @@ pub(crate) async fn check_names(
     for topic in &named {
         let is_read = read.contains(&topic) || matches!(statement, Statement::Create(_));
         let operation = if is_read { Operation::Read } else { Operation::Write };
-        caller.need(operation, Resource::Topic(topic))?;
+        if content.catalog.sources().any(|source| source.topic == *topic) {
+            caller.need_on_source(operation, topic)?;
+        } else {
+            caller.need(operation, Resource::Topic(topic))?;
+        }
         caller.need(Operation::Describe, Resource::Subject(&Part::Value.subject(topic)))?;
     }
     // An id counts in the context of the new object's topic. The query may also read that topic.

@@ -17,7 +17,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
-use headwater_http::{Memory, Operation, Pieces, Resource, Tier};
+use headwater_http::{Memory, Operation, Pieces, Tier};
 use headwater_sql_formats::rest::ObjectReader;
 use headwater_sql_plan::pull::Form;
 use headwater_sql_plan::{Inserter, NewRecord};
@@ -50,7 +50,7 @@ pub(super) async fn handle(
     }
     let source = shared.catalogue.now().catalog.source(&name)?.clone();
     caller.begin("insert rows");
-    caller.need(Operation::Write, Resource::Topic(&source.topic))?;
+    caller.need_on_source(Operation::Write, &source.topic)?;
     shared.config.guards.check_writable(&source.topic)?;
     check_topic(&shared, &source.topic).await?;
     let known = source.clone();

@@ -231,6 +231,7 @@ impl Script<'_> {
             if let Some(Json::Array(all)) = answer.get_mut("warnings") {
                 all.extend(warnings);
             }
+            caller.hide_topics(&content, &mut answer);
             Ok(answer)
         })
         .await

@@ -19,7 +19,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{select_ok, try_join_all};
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
-use headwater_http::{Operation, Resource, set_sender};
+use headwater_http::{Operation, set_sender};
 use headwater_sql_plan::pull::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
 use headwater_sql_plan::{Binder, SourceReader, TableStore};
 use headwater_sql_syntax::{Query, Statement};
@@ -186,7 +186,7 @@ impl Pull {
         }
         let content = shared.catalogue.now();
         let topic = &content.catalog.source(&query.from.name)?.topic;
-        session.caller.need(Operation::Read, Resource::Topic(topic))?;
+        session.caller.need_on_source(Operation::Read, topic)?;
         let functions = Arc::clone(&shared.config.functions);
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
         let plan = shared.plans.plan(&mut query, &content.catalog, &binder)?;

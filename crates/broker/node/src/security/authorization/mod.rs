@@ -215,6 +215,24 @@ impl Call<'_> {
                 || topics.any(|topic| embedded(Operation::Write, Resource::Topic(&topic.name))))
     }
 
+    /// Whether no rule applies to the sender: it is a super user, or the cluster has no ACLs.
+    pub(crate) fn allows_everything(&self) -> bool {
+        let Authorization { embedded, policy, .. } = &*self.node.security.authorization;
+        embedded.allows_all()
+            && policy.as_ref().is_none_or(|policy| policy.is_super_user(&self.context.principal))
+    }
+
+    /// Whether the sender may describe each topic, also those that only another cluster or a backup has.
+    pub(crate) fn may_describe_all(&self) -> bool {
+        let check = self.check(AuditMode::Neither);
+        let Authorization { embedded, policy, .. } = check.authorization;
+        let access =
+            access(self.context, acl::Operation::Describe, (ResourceType::Topic, WILDCARD));
+        policy.as_ref().is_none_or(|policy| policy.allows_on_all(check.acls(), &access))
+            && (embedded.allows_all()
+                || self.view.image.topics().all(|topic| self.may_describe(&topic.name)))
+    }
+
     /// The bit field of the operations that the sender may perform on a resource (KIP-430). For the cluster resource,
     /// it is 0 unless the sender has Describe permission.
     pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {

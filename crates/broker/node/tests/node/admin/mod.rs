@@ -6,6 +6,7 @@ mod acls;
 mod alter_configs;
 mod configs;
 mod folders;
+mod hidden;
 mod logins;
 mod mirrors;
 mod partitions;

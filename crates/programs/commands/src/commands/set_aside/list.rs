@@ -55,7 +55,7 @@ impl List {
         let listing = sources.list("", self.topic.as_deref().unwrap_or_default()).await?;
         if listing.is_filtered {
             tell(
-                "note: without ALTER on the cluster, the list covers only the topics that you may read",
+                "note: the list covers only the topics that you may read, or with ALTER on the cluster those that you may describe",
             );
         }
         let mut items: Vec<_> = listing.items.iter().map(Row::of).collect();

@@ -70,8 +70,7 @@ async fn with_tables(
     layout: &Layout,
     unchecked: &mut Vec<String>,
 ) -> Result<BTreeMap<String, TableSettings>, String> {
-    let firsts = layout.partitions.keys().filter(|key| key.partition == 0);
-    let topics: Vec<String> = firsts.map(|key| key.topic.clone()).collect();
+    let topics: Vec<String> = layout.topics().into_iter().map(|topic| topic.name).collect();
     let settings = iceberg::settings(admin, &topics).await;
     let error = settings.values().find_map(|outcome| outcome.as_ref().err());
     unchecked.extend(error.map(|error| format!("the topics with tables ({error})")));

@@ -98,7 +98,7 @@ async fn survey(session: &Session) -> Outcome<Health> {
     Ok(Health { is_ok, unchecked: report.unchecked, findings })
 }
 
-/// The subjects of an unlisted kind are only for administrators.
+/// The subjects of an unlisted kind are only for administrators who may describe all topics.
 fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
     let before = |ending: &str| subject.rsplit_once(ending).map_or(subject, |it| it.0);
     let resource = match kind {
@@ -127,6 +127,7 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "rack_quorum"
         | "separate_clusters"
         | "shared_address"
+        | "topics_hidden"
         | "transactions_out_of_service"
         | "voter_down"
         | "waits_for_syncs" => Resource::Cluster,
@@ -150,7 +151,10 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "under_min_isr"
         | "under_replicated" => Resource::Topic(before("-")),
         "connector_failed" | "connector_retrying" => Resource::Connector(before(" (task ")),
-        _ => return permissions.allows(Alter, Resource::Cluster),
+        _ => {
+            return permissions.allows(Alter, Resource::Cluster)
+                && permissions.may_describe_all_topics();
+        }
     };
     permissions.allows(Describe, resource)
 }

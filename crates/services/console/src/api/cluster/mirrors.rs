@@ -5,12 +5,12 @@ use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::acl::Operation::{Alter, Describe};
-use headwater_client::{AdminClient, AdminError, CallError, ErrorCode, SendError};
-use headwater_http::Resource;
+use headwater_client::protocol::types::hidden::is_alias;
+use headwater_client::{AdminError, CallError, SendError};
+use headwater_http::{Permissions, Resource};
 use headwater_operations::Error;
 use headwater_operations::mirror::{self, Finding, MirrorReport, State, TopicReport};
 use serde::Serialize;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use ts_rs::TS;
 
@@ -54,33 +54,12 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Mirror>> {
     let (admin, permissions) = (own_admin(&session), session.permissions().await?);
     let asked = async { mirror::list(&admin).await.map_err(explained) };
     let reports = within(SURVEY_TIME_MAX, "broker", asked).await?;
-    let topics = reports.iter().flat_map(|report| &report.topics).map(|topic| topic.name.clone());
-    let topics =
-        topics.filter(|name| permissions.allows(Describe, Resource::Topic(name))).collect();
-    let asked = async {
-        // With the login form the permissions allow everything, and the brokers list all topics of a mirror.
-        Outcome::Ok(match session.config.has_login {
-            true => (describable(&admin, topics).await?, session.may_on_cluster(Alter).await?),
-            false => (topics, permissions.allows(Alter, Resource::Cluster)),
-        })
+    // With the login form the permissions allow everything, and the brokers give the aliases of hidden topics.
+    let is_admin = match session.config.has_login {
+        true => within(ANSWER_TIME_MAX, "broker", session.may_on_cluster(Alter)).await?,
+        false => permissions.allows(Alter, Resource::Cluster),
     };
-    let (visible, is_admin) = within(ANSWER_TIME_MAX, "broker", asked).await?;
-    Ok(reports.into_iter().map(|report| Mirror::shown(report, &visible, is_admin)).collect())
-}
-
-/// The topics that the brokers let this client describe. The mirror may not have created them yet.
-async fn describable(admin: &AdminClient, topics: BTreeSet<String>) -> Outcome<BTreeSet<String>> {
-    let mut visible = BTreeSet::new();
-    for (name, outcome) in admin.describe_topics(Vec::from_iter(topics)).await {
-        match outcome {
-            Err(error) if error.error_code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
-            Err(error) if error.error_code() != Some(ErrorCode::UnknownTopicOrPartition) => {
-                return Err(error.into());
-            }
-            _ => visible.extend([name]),
-        }
-    }
-    Ok(visible)
+    Ok(reports.into_iter().map(|report| Mirror::shown(report, &permissions, is_admin)).collect())
 }
 
 fn explained(error: Error) -> Failure {
@@ -95,13 +74,16 @@ fn explained(error: Error) -> Failure {
 }
 
 impl Mirror {
-    fn shown(report: MirrorReport, visible: &BTreeSet<String>, is_admin: bool) -> Mirror {
-        let may_see = |topic: &TopicReport| visible.contains(&topic.name);
+    fn shown(report: MirrorReport, permissions: &Permissions, is_admin: bool) -> Mirror {
+        let may_see = |topic: &TopicReport| {
+            !is_alias(&topic.name) && permissions.allows(Describe, Resource::Topic(&topic.name))
+        };
         // A finding may name any topic, group or user of the source.
+        let has_texts = is_admin && permissions.may_describe_all_topics();
         let finding = |found: Finding| MirrorFinding {
             kind: found.kind,
-            subject: is_admin.then_some(found.subject),
-            message: is_admin.then_some(found.message),
+            subject: has_texts.then_some(found.subject),
+            message: has_texts.then_some(found.message),
             is_blocker: found.is_blocker,
         };
         let topic = |topic: TopicReport| MirroredTopic {

@@ -19,10 +19,11 @@ mod transactions;
 use crate::calls::Calls;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
-use headwater_client::AdminClient;
 use headwater_client::acl::Operation;
-use headwater_http::Resource;
-use headwater_operations::Selection;
+use headwater_client::protocol::types::hidden;
+use headwater_client::{AdminClient, AdminError, Subject};
+use headwater_http::{Permissions, Resource};
+use headwater_operations::{Error, Selection};
 use recent::Recent;
 use std::time::Duration;
 
@@ -71,6 +72,28 @@ async fn selection(
         }
         None if partitions.is_empty() => Ok(Selection::default()),
         None => Err(Failure::bad("Choose a topic for these partitions")),
+    }
+}
+
+/// The failure of work on all topics, without the name of a topic that the user may not describe.
+fn shown_failure(error: Error, permissions: &Permissions) -> Failure {
+    let topic = match &error {
+        Error::TooFewBrokers { partition, .. } | Error::NotMoved(partition) => {
+            Some(partition.topic.clone())
+        }
+        Error::Admin(AdminError::Refused(refusal)) => match &refusal.subject {
+            Subject::Topic(topic) | Subject::Partition { topic, .. } => Some(topic.clone()),
+            _ => None,
+        },
+        _ => None,
+    };
+    let failure = Failure::from(error);
+    match topic {
+        Some(topic) if !permissions.allows(Operation::Describe, Resource::Topic(&topic)) => {
+            let shown = |word: &str| (word == topic).then(|| hidden::NAMELESS.to_owned());
+            Failure::new(failure.status, hidden::redact(&failure.message, shown))
+        }
+        _ => failure,
     }
 }
 

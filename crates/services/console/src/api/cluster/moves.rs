@@ -4,7 +4,7 @@
 //! server does that. It outlasts the request, the page and the login. If the console stops first, the overview offers
 //! to remove the throttle.
 
-use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, within};
+use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, shown_failure, within};
 use crate::api::changes::until_shown;
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
@@ -14,7 +14,7 @@ use headwater_client::{AdminClient, BrokerId};
 use headwater_http::{Permissions, Resource};
 use headwater_operations::cluster::drain;
 use headwater_operations::reassign::{self, Change, Plan, Report, throttle};
-use headwater_operations::{Error, Selection, Status};
+use headwater_operations::{Selection, Status};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -123,14 +123,7 @@ async fn running(admin: &AdminClient) -> Outcome<Plan> {
 }
 
 async fn plan(admin: &AdminClient, broker: i32, permissions: &Permissions) -> Outcome<Plan> {
-    let shown = |error: Error| match &error {
-        Error::TooFewBrokers { partition, .. }
-            if !permissions.allows(Describe, Resource::Topic(&partition.topic)) =>
-        {
-            Failure::bad("Too few other brokers can hold the replicas")
-        }
-        _ => Failure::from(error),
-    };
+    let shown = |error| shown_failure(error, permissions);
     let planned = async { drain::plan(admin, BrokerId(broker)).await.map_err(shown) };
     within(SURVEY_TIME_MAX, "active controller", planned).await
 }
@@ -150,7 +143,8 @@ async fn cancel(session: Arc<Session>, _: Nothing) -> Outcome<usize> {
     let admin = own_admin(&session);
     let report = running(&admin).await?.cancel(&admin).await;
     let count = report.count(Status::Cancelled);
-    report.errors.into_iter().next().map_or(Ok(count), |error| Err(error.into()))
+    let Some(error) = report.errors.into_iter().next() else { return Ok(count) };
+    Err(shown_failure(error, &session.permissions().await?))
 }
 
 /// Removes a throttle that no move needs.
@@ -190,7 +184,8 @@ async fn drains(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Drain>> {
 /// Answers once the moves have begun.
 async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
     let (admin, broker) = (own_admin(&session), wanted.broker);
-    let mut plan = plan(&admin, broker, &session.permissions().await?).await?.patient(PATIENCE);
+    let permissions = session.permissions().await?;
+    let mut plan = plan(&admin, broker, &permissions).await?.patient(PATIENCE);
     if let Some(rate) = wanted.throttle_kib {
         plan = plan.throttled(i64::from(rate.get()) << 10);
     }
@@ -205,7 +200,7 @@ async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
         drains.insert(broker, receiver.clone());
     }
     tokio::spawn(async move {
-        follow(&admin, plan, broker, sender).await;
+        follow(&admin, plan, broker, &permissions, sender).await;
         drop(place);
     });
     let first = receiver.wait_for(Option::is_some).await.ok().and_then(|drain| drain.clone());
@@ -213,7 +208,13 @@ async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
     first.failure.clone().map_or(Ok(first), Err)
 }
 
-async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sender<Option<Drain>>) {
+async fn follow(
+    admin: &AdminClient,
+    plan: Plan,
+    broker: i32,
+    permissions: &Permissions,
+    told: watch::Sender<Option<Drain>>,
+) {
     let planned = plan.report();
     let (partitions, bytes) = (planned.partitions.len(), size(&planned));
     let (bytes_left, has_ended) = (bytes, false);
@@ -221,7 +222,7 @@ async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sende
         Drain { broker, partitions, moved: 0, bytes, bytes_left, has_ended, failure: None };
     let note = |drain: &mut Drain, report: &Report| {
         (drain.moved, drain.bytes_left) = (report.count(Status::Done), size(report));
-        drain.failure = report.errors.first().cloned().map(Failure::from);
+        drain.failure = report.errors.first().map(|it| shown_failure(it.clone(), permissions));
     };
     let progress = |report: &Report| {
         note(&mut drain, report);
@@ -231,7 +232,7 @@ async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sende
         Ok(report) => note(&mut drain, &report),
         Err(error) => {
             tracing::warn!(broker, %error, "drain failed; `headwater cluster health` shows whether a throttle remains");
-            drain.failure = Some(error.into());
+            drain.failure = Some(shown_failure(error, permissions));
         }
     }
     told.send_replace(Some(Drain { has_ended: true, ..drain }));

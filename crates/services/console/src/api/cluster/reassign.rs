@@ -1,7 +1,7 @@
 //! Reassigns the partitions of a topic, or balances all topics. The preview and the change make the same plan.
 
 use super::moves::{self, Moves, PATIENCE};
-use super::{SURVEY_TIME_MAX, own_admin, selection, within};
+use super::{SURVEY_TIME_MAX, own_admin, selection, shown_failure, within};
 use crate::api::internal_topics;
 use crate::calls::Calls;
 use crate::failure::{Failure, Outcome};
@@ -78,10 +78,12 @@ async fn start(session: Arc<Session>, wanted: Reassignment) -> Outcome<usize> {
         follow(&admin, plan, sender).await;
         drop(place);
     });
-    let report = begun.await.map_err(|_| Failure::unavailable("The console is stopping"))??;
+    let report = begun.await.map_err(|_| Failure::unavailable("The console is stopping"))?;
+    let permissions = session.permissions().await?;
+    let report = report.map_err(|error| shown_failure(error, &permissions))?;
     let (moving, all) = (report.count(Status::Moving), report.partitions.len());
     let Some(error) = report.errors.into_iter().next() else { return Ok(moving) };
-    let mut failure = Failure::from(error);
+    let mut failure = shown_failure(error, &permissions);
     if moving > 0 {
         failure.message = format!("Only {moving} of {all} partitions move: {}", failure.message);
     }

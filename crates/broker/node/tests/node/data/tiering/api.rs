@@ -7,10 +7,10 @@ use headwater_node::{Shell, Wake};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse, TierTopicStatus};
 use headwater_security::acl::{Operation, Resource, ResourceType};
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, Uuid, hidden};
 
 #[test]
-fn the_status_has_only_topics_that_the_user_may_describe() {
+fn the_status_names_only_topics_that_the_user_may_describe() {
     let (mut broker, fake) = start(&Options::with_acls().settings);
     broker.grant("User:u", Operation::Describe, Resource::CLUSTER);
     broker.grant("User:u", Operation::Describe, Resource::literal(ResourceType::Topic, "open"));
@@ -23,8 +23,22 @@ fn the_status_has_only_topics_that_the_user_may_describe() {
     broker.advance_time(0);
     assert_eq!(
         broker.response_on::<TierRequest>(user, 0).expect("an answer").topics,
-        [topic("open")]
+        [topic(&hidden::alias(Uuid::ZERO)), topic("open")]
     );
+}
+
+#[test]
+fn a_backup_needs_describe_on_each_topic_that_it_could_have() {
+    let (mut broker, fake) = start(&Options::with_acls().settings);
+    broker.grant("User:u", Operation::Alter, Resource::CLUSTER);
+    broker.grant("User:u", Operation::Describe, Resource::prefixed(ResourceType::Topic, "t"));
+    let user = broker.connect_as("User:u");
+    let read = TierRequest { action: action::READ_BACKUP, ..Default::default() };
+    let error = broker.request_on(user, 0, &read).error_code;
+    assert_eq!(error, ErrorCode::TopicAuthorizationFailed.code());
+    broker.grant("User:u", Operation::Describe, Resource::literal(ResourceType::Topic, "*"));
+    broker.send_on(user, 0, &read);
+    assert_eq!(fake.requests.lock().len(), 1);
 }
 
 #[test]
