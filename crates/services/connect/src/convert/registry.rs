@@ -460,7 +460,7 @@ impl ConvertError {
 }
 
 /// Only an answer about the record or its schema blames the record. A wrong password does not, and neither does a rule
-/// that requires encryption: a dead letter queue would get the plain text.
+/// for writes: a dead letter queue would get the plain text.
 impl From<RegistryError> for ConvertError {
     fn from(error: RegistryError) -> Self {
         let blames_record = match &error {
