@@ -107,8 +107,7 @@ impl Config {
 
     pub fn includes_topic(&self, name: &str) -> bool {
         !INTERNAL_TOPICS.contains(&name)
-            && !name.starts_with(SAVED_PREFIX)
-            && !BROKER_TOPICS.iter().any(|prefix| name.starts_with(prefix))
+            && !has_reserved_prefix(name)
             && (self.topics.includes(name) || self.includes_dead_letters(name))
     }
 
@@ -126,6 +125,11 @@ impl Config {
     pub fn includes_group(&self, name: &str) -> bool {
         self.groups.includes(name)
     }
+}
+
+/// Whether no mirror copies a topic whose name begins like this.
+pub(super) fn has_reserved_prefix(name: &str) -> bool {
+    name.starts_with(SAVED_PREFIX) || BROKER_TOPICS.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns a setting's value. An empty value counts as unset.
@@ -174,21 +178,27 @@ impl Filter {
 }
 
 /// The regular expressions in a setting such as `topics.include`.
-pub(super) fn patterns<'a>(settings: &'a MirrorSettings, name: &str) -> Vec<&'a str> {
-    split(settings.get(name).unwrap_or_default())
+fn patterns<'a>(settings: &'a MirrorSettings, name: &str) -> Vec<&'a str> {
+    split(settings.get(name).unwrap_or_default(), ',', ("{[", "}]"))
 }
 
-/// Splits at each comma that is neither escaped nor inside braces or brackets.
-fn split(list: &str) -> Vec<&str> {
+/// The same, with `a|b` as two. `(a|b)` stays one.
+pub(super) fn alternatives<'a>(settings: &'a MirrorSettings, name: &str) -> Vec<&'a str> {
+    let patterns = patterns(settings, name).into_iter();
+    patterns.flat_map(|pattern| split(pattern, '|', ("([", ")]"))).collect()
+}
+
+/// Splits at each `separator` that is neither escaped nor inside these kinds of brackets.
+fn split<'a>(list: &'a str, separator: char, (opening, closing): (&str, &str)) -> Vec<&'a str> {
     let (mut patterns, mut start, mut depth, mut is_escaped) =
         (Vec::<&str>::new(), 0, 0_usize, false);
     for (at, letter) in list.char_indices() {
         match letter {
             _ if is_escaped => is_escaped = false,
             '\\' => is_escaped = true,
-            '{' | '[' => depth += 1,
-            '}' | ']' => depth = depth.saturating_sub(1),
-            ',' if depth == 0 => {
+            _ if opening.contains(letter) => depth += 1,
+            _ if closing.contains(letter) => depth = depth.saturating_sub(1),
+            _ if letter == separator && depth == 0 => {
                 patterns.extend(list.get(start..at));
                 start = at + 1;
             }
@@ -271,7 +281,8 @@ mod tests {
         let config = Config::parse(&settings(&given)).unwrap();
         let included = ["a", "aa", "aaa", "bad", "badge", "cb"].map(|it| config.includes_topic(it));
         assert_eq!(included, [true, true, false, false, true, false]);
-        assert_eq!(split(r"[a,b],c\,d,,e"), ["[a,b]", r"c\,d", "e"]);
+        let list = MirrorSettings([("list".into(), r"[a,b],c\,d,,e".into())].into());
+        assert_eq!(patterns(&list, "list"), ["[a,b]", r"c\,d", "e"]);
     }
 
     #[test]

@@ -105,7 +105,7 @@ async fn a_user_that_cannot_read_the_acls_needs_lists_of_names() {
     let own = [("mirror.sync.acls", "false"), ("mirror.sync.quotas", "false")];
     for (topics, groups, blockers) in [
         ("shop-.*", "", &["may hide topics", "may hide groups"][..]),
-        ("shop-orders,hr-pay", "billing", &["topic 'hr-pay'", "DESCRIBE on the group"]),
+        ("shop-orders,hr-pay", "billing", &["topic 'hr-pay'", "group 'billing'"]),
     ] {
         let lists = [("topics.include", topics), ("groups.include", groups)];
         Rig::start(&[], &[own, lists].concat()).await.until_blockers(blockers).await;

@@ -7,7 +7,7 @@ use super::findings::{Findings, Side};
 use super::security::is_unsupported;
 use super::topics::Listing;
 use super::{Pass, groups};
-use crate::config::patterns;
+use crate::config::{Config, alternatives, has_reserved_prefix};
 use headwater_client::internal::core::metadata_request;
 use headwater_client::{AdminError, Destination, MetadataRequestFor};
 use headwater_metadata::extension::MirrorSettings;
@@ -20,6 +20,8 @@ use std::sync::Arc;
 /// The first version of Metadata that can forbid the creation of topics.
 const NO_CREATION_VERSION: i16 = 4;
 const NAMES_PER_REQUEST_MAX: usize = 1_000;
+/// The special characters of a regular expression, without the dot.
+const SPECIAL: &str = r"\*+?()[]{}|^$";
 
 /// The names that an ACL or a pattern of the mirror can match.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,17 +62,14 @@ async fn try_check(
     let Some(listing) = listing else { return Ok(()) };
     let selection = Selection::of(&pass.mirror.settings, "topics");
     let mut probes = match acls {
-        Some(acls) => selection.probes(&topic_names(&acls)),
+        Some(acls) => selection.probes(&topic_names(&acls), pass.config),
         None if selection.has_prefix() => {
             findings.differ("", unproven("topics", "--include"));
             return Ok(());
         }
-        None => selection.probes(&BTreeSet::new()),
+        None => selection.probes(&BTreeSet::new(), pass.config),
     };
-    probes.retain(|probe, names| match names {
-        Names::One(_) => !listing.contains_key(probe) && pass.config.includes_topic(probe),
-        Names::Prefixed(_) => !listing.contains_key(probe),
-    });
+    probes.retain(|probe, _| !listing.contains_key(probe));
     for probe in denied(pass, probes.keys().cloned().collect()).await? {
         if let Some(names) = probes.get(&probe) {
             report_hidden(names, findings);
@@ -106,7 +105,23 @@ async fn check_groups(pass: &Pass<'_>, findings: &mut Findings) -> Result<(), Ad
             Names::One(_) | Names::Prefixed(_) => {}
         }
     }
-    groups::offsets(pass.source, &names, &Arc::default(), false).await.1.map_or(Ok(()), Err)
+    for (name, outcome) in
+        groups::offsets_by_group(pass.source, &names, &Arc::default(), false).await
+    {
+        let Err(error) = outcome else { continue };
+        match error.error_code() {
+            Some(ErrorCode::GroupIdNotFound) => {}
+            Some(ErrorCode::GroupAuthorizationFailed) => {
+                let text = format!(
+                    "The mirror's user may not describe group '{name}' at the source, so its offsets are not copied. Give \
+                     it DESCRIBE there, or remove the group from groups.include."
+                );
+                findings.differ(&name, text);
+            }
+            _ => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 /// Those of the `topics` that the mirror's user may not describe, whether they exist or not.
@@ -174,18 +189,13 @@ struct Selection {
 impl Selection {
     fn of(settings: &MirrorSettings, kind: &str) -> Self {
         let mut excluded_prefixes = Vec::new();
-        for pattern in patterns(settings, &format!("{kind}.exclude")) {
+        for pattern in alternatives(settings, &format!("{kind}.exclude")) {
             if let Some(Names::One(prefix)) = pattern.strip_suffix(".*").map(names_of) {
                 excluded_prefixes.push(prefix);
             }
         }
-        let mut included = BTreeSet::new();
-        for pattern in patterns(settings, &format!("{kind}.include")) {
-            match (pattern.contains('|'), pattern.contains(['(', '['])) {
-                (true, true) => included.extend([Names::Prefixed(String::new())]),
-                _ => included.extend(pattern.split('|').map(names_of)),
-            }
-        }
+        let patterns = alternatives(settings, &format!("{kind}.include"));
+        let mut included = BTreeSet::from_iter(patterns.into_iter().map(names_of));
         if included.is_empty() {
             included.insert(Names::Prefixed(String::new()));
         }
@@ -210,12 +220,12 @@ impl Selection {
     }
 
     /// One topic name for each set of selected names to which the same ACLs apply, with that set.
-    fn probes(&self, of_acls: &BTreeSet<Names>) -> BTreeMap<String, Names> {
+    fn probes(&self, of_acls: &BTreeSet<Names>, config: &Config) -> BTreeMap<String, Names> {
         let mut sets = self.included.clone();
         for names in of_acls {
-            let (Names::One(name) | Names::Prefixed(name)) = names;
-            if self.includes_prefix_of(name) {
-                sets.insert(names.clone());
+            match names {
+                Names::Prefixed(prefix) if !self.includes_prefix_of(prefix) => {}
+                Names::One(_) | Names::Prefixed(_) => sets.extend([names.clone()]),
             }
         }
         let is_taken = |name: &String| {
@@ -225,8 +235,10 @@ impl Selection {
         let mut probes = BTreeMap::new();
         for names in &sets {
             let probe = match names {
-                Names::One(name) => Some(name.clone()),
+                Names::One(name) if config.includes_topic(name) => Some(name.clone()),
+                Names::One(_) => None,
                 Names::Prefixed(prefix) if self.excludes(prefix) => None,
+                Names::Prefixed(prefix) if has_reserved_prefix(prefix) => None,
                 Names::Prefixed(prefix) => {
                     let letters = ('A'..='z').chain('-'..='9').filter(|it| is_name_letter(*it));
                     letters.map(|letter| format!("{prefix}{letter}")).find(|it| !is_taken(it))
@@ -247,7 +259,7 @@ fn names_of(pattern: &str) -> Names {
     let pattern = pattern.strip_prefix('^').unwrap_or(pattern);
     let pattern =
         pattern.strip_suffix('$').unwrap_or(pattern).replace(r"\.", ".").replace(r"\-", "-");
-    let Some((text, rest)) = pattern.find(|it| !is_name_letter(it)).map(|at| pattern.split_at(at))
+    let Some((text, rest)) = pattern.find(|it| SPECIAL.contains(it)).map(|at| pattern.split_at(at))
     else {
         return Names::One(pattern);
     };
@@ -270,10 +282,20 @@ mod tests {
         }
     }
 
-    fn selection(include: &str, exclude: &str) -> Selection {
-        let given = [("topics.include", include), ("topics.exclude", exclude)];
-        let settings = MirrorSettings(given.map(|(name, text)| (name.into(), text.into())).into());
-        Selection::of(&settings, "topics")
+    fn settings(include: &str, exclude: &str) -> MirrorSettings {
+        let given = [
+            ("bootstrap.servers", "a:1"),
+            ("topics.include", include),
+            ("topics.exclude", exclude),
+        ];
+        MirrorSettings(given.map(|(name, text)| (name.into(), text.into())).into())
+    }
+
+    fn probes(include: &str, exclude: &str, acls: &[&str]) -> Vec<String> {
+        let settings = settings(include, exclude);
+        let acls = acls.iter().map(|it| names(it)).collect();
+        let config = Config::parse(&settings).unwrap();
+        Selection::of(&settings, "topics").probes(&acls, &config).into_keys().collect()
     }
 
     #[test]
@@ -287,26 +309,38 @@ mod tests {
             ("logs?", &["log*"]),
             (r"log-\d+", &["log-*"]),
             ("a|b.*", &["a", "b*"]),
-            ("shop-(a|b)", &["*"]),
+            ("shop-(a|b)", &["shop-*"]),
+            ("a(1|2)|b[|(]+", &["a*", "b*"]),
+            ("(a|b)-eu", &["*"]),
+            ("team:billing/eu", &["team:billing/eu"]),
             ("(?i)orders", &["*"]),
         ] {
             let expected = expected.iter().map(|it| names(it)).collect();
-            assert_eq!(selection(pattern, "").included, expected, "{pattern}");
+            let selection = Selection::of(&settings(pattern, ""), "topics");
+            assert_eq!(selection.included, expected, "{pattern}");
         }
     }
 
     #[test]
     fn each_selected_set_of_names_with_other_acls_gets_one_probe() {
-        let acls = ["A", "hr-*", "shop*", "shopA*", "shop-orders"].map(names).into();
+        let acls = ["A", "hr-*", "shop*", "shopA*", "shop-orders"];
         for (include, exclude, expected) in [
             ("", "", &["A", "B", "hr-A", "shop-orders", "shopAA", "shopB"][..]),
             ("", "hr.*,shopA.*", &["A", "B", "shop-orders", "shopB"]),
             ("shop-.*", "", &["shop-A", "shop-orders"]),
             ("hr-pay,orders", "", &["hr-pay", "orders"]),
-            ("", ".*", &["A", "shop-orders"]),
+            ("", "hr.*|shopA.*", &["A", "B", "shop-orders", "shopB"]),
+            ("", ".*", &[]),
         ] {
-            let probes = selection(include, exclude).probes(&acls);
-            assert_eq!(Vec::from_iter(probes.keys()), expected, "{include} without {exclude}");
+            assert_eq!(probes(include, exclude, &acls), expected, "{include} without {exclude}");
         }
+    }
+
+    #[test]
+    fn the_probes_follow_what_the_mirror_copies() {
+        let acls = ["orders.iceberg-dlq", "shop-eu", "_confluent-metrics*", "__consumer_offsets"];
+        assert_eq!(probes("orders", "", &acls), ["orders", "orders.iceberg-dlq"]);
+        assert_eq!(probes("shop.eu", "", &acls), ["shop-eu", "shop.eu"]);
+        assert_eq!(probes("", "", &acls), ["A", "orders.iceberg-dlq", "shop-eu"]);
     }
 }
