@@ -14,8 +14,8 @@ from connectors.topics import version_in
 from processes import Server, send
 
 KAFKA = "org.apache.kafka.connect.transforms."
-PREDICATES = {"predicates": "tombstone,documents", "predicates.tombstone.type": KAFKA + "predicates.RecordIsTombstone",
-              "predicates.documents.type": KAFKA + "predicates.TopicNameMatches", "predicates.documents.pattern": f"{MongoDb.SERVER}_.*"}
+PREDICATES = {"tombstone": {"type": KAFKA + "predicates.RecordIsTombstone"},
+              "documents": {"type": KAFKA + "predicates.TopicNameMatches", "pattern": f"{MongoDb.SERVER}_.*"}}
 DOCUMENT = {"type": "io.debezium.connector.mongodb.transforms.ExtractNewDocumentState", "predicate": "documents",
             "delete.tombstone.handling.mode": "tombstone"}
 ROW = {**DOCUMENT, "type": "io.debezium.transforms.ExtractNewRecordState", "negate": "true"}
@@ -24,8 +24,13 @@ ORIGIN = {"type": KAFKA + "InsertField$Value", "partition.field": "kafka_partiti
 
 
 def transforms(**steps: dict[str, str]) -> dict[str, object]:
-    return {"transforms": ",".join(steps), **PREDICATES,
-            **{f"transforms.{alias}.{key}": value for alias, step in steps.items() for key, value in step.items()}}
+    """A worker refuses a predicate that no step uses."""
+    used = {step["predicate"]: PREDICATES[step["predicate"]] for step in steps.values() if "predicate" in step}
+    return section("transforms", steps) | section("predicates", used)
+
+
+def section(name: str, parts: dict[str, dict[str, str]]) -> dict[str, object]:
+    return {name: ",".join(parts), **{f"{name}.{alias}.{key}": value for alias, part in parts.items() for key, value in part.items()}}
 
 
 class Sink(ABC):
