@@ -2,7 +2,7 @@
 
 use crate::TransformError;
 use crate::plugin::{Build, Plugin, Predicate, Transform, WITH_DEFAULTS, plugins};
-use headwater_connector::{Finding, Kind, Properties, Record, Setting, Settings};
+use headwater_connector::{Finding, Kind, Properties, Record, Setting, Settings, Syntax};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -51,7 +51,7 @@ impl Chain {
     }
 
     /// The settings of transforms and predicates that take no effect.
-    pub fn warnings(config: &Properties) -> Vec<Finding> {
+    pub fn warnings(config: &Properties, is_source: bool) -> Vec<Finding> {
         let mut warnings = Vec::new();
         for list in ["transforms", "predicates"] {
             let sections = sections(config, list, &mut Vec::new());
@@ -59,7 +59,14 @@ impl Chain {
                 let plugin = section.plugin().ok().filter(|plugin| !plugin.is_strict);
                 warnings.extend(plugin.into_iter().flat_map(|plugin| section.unknown(plugin)));
                 if let Ok(plugin) = section.plugin() {
-                    let values = Settings::ineffective(&section.table(plugin), &section.given);
+                    let mut table = section.table(plugin);
+                    // In a sink, a record's new topic only names a table, an index or a directory.
+                    for setting in &mut table {
+                        if !is_source && setting.syntax == Syntax::TopicPart {
+                            setting.syntax = Syntax::Plain;
+                        }
+                    }
+                    let values = Settings::ineffective(&table, &section.given);
                     warnings.extend(section.prefixed(values));
                 }
             }
@@ -71,14 +78,11 @@ impl Chain {
             );
             warnings.extend(strays.map(|name| Finding::ineffective(name, &message)));
         }
-        let is_used = |alias: &str| {
-            let transforms = sections(config, "transforms", &mut Vec::new());
-            transforms
-                .iter()
-                .any(|it| it.given.get(PREDICATE.name).is_some_and(|it| it.trim() == alias))
-        };
+        let transforms = sections(config, "transforms", &mut Vec::new());
+        let named = transforms.iter().filter_map(|it| it.given.get(PREDICATE.name));
+        let used: BTreeSet<_> = named.map(|alias| alias.trim()).collect();
         for Section { alias, .. } in sections(config, "predicates", &mut Vec::new()) {
-            if !is_used(&alias) {
+            if !used.contains(alias.as_str()) {
                 let message =
                     format!("no transform uses {alias}; add transforms.ALIAS.predicate={alias}");
                 warnings.push(Finding::ineffective("predicates", message));

@@ -227,7 +227,7 @@ fn parts(
     let shared = [COMMON, if is_source { SOURCE } else { SINK }].concat();
     let table = plugin.connector().settings();
     checked.warnings.extend(crate::ineffective::find(worker, &plugin, config));
-    checked.warnings.extend(Chain::warnings(config));
+    checked.warnings.extend(Chain::warnings(config, is_source));
     let common = checked.keep(Settings::parse(&shared, config));
     let own = checked.keep(Settings::parse(table, config));
     let pipeline =

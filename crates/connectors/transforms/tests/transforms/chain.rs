@@ -111,10 +111,19 @@ fn an_unknown_class_is_refused_with_ours() {
 fn settings_without_effect_warn() {
     let mut config = single("Flatten$Value", &[("delimeter", "_"), ("plugin.version", "4")]);
     config.extend(properties("transforms.mask.type=MaskField$Value topics=a"));
-    let warnings = Chain::warnings(&config);
+    let warnings = Chain::warnings(&config, true);
     assert!(warnings[0].message.ends_with("did you mean delimiter?"));
     assert_eq!(names(warnings), ["transforms.t.delimeter", "transforms.mask.type"]);
     assert!(Chain::new(&config).is_ok());
+}
+
+#[test]
+fn only_a_sink_may_route_to_a_name_that_no_topic_can_have() {
+    let router = |to| single("RegexRouter", &[("regex", "(.*)"), ("replacement", to)]);
+    assert!(Chain::warnings(&router("raw/$1"), false).is_empty());
+    for (to, is_source) in [("raw/$1", true), ("$1 # note", false)] {
+        assert_eq!(names(Chain::warnings(&router(to), is_source)), ["transforms.t.replacement"]);
+    }
 }
 
 #[test]
