@@ -76,6 +76,10 @@ impl SourceContext for Context<'_> {
         self.page(partition).unwrap_or_else(|| self.recorder.committed(partition))
     }
 
+    async fn first_timestamp(&self, topic: &str) -> Result<Option<i64>, Error> {
+        self.recorder.first_timestamp(topic).await
+    }
+
     fn poll_signal(
         &self,
         topic: &SignalTopic,
