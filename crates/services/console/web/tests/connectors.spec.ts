@@ -83,7 +83,7 @@ test("a failed task shows its error, and pasted JSON fixes it", async ({ page, d
 });
 
 test("secrets stay in the server, and follow no new address", async ({ page, demo }) => {
-  // The generator ignores these settings.
+  // The worker accepts these settings, and ignores them.
   const host = new URL(demo.url).host;
   // A password can hold the marks of another form of login.
   const mixed = [
@@ -96,19 +96,19 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
     [`jdbc:oracle:thin:ada/hunter2@tcps://${host}/shop?password=hunter2@hunter2`, "jdbc:oracle:thin:ada/[hidden]"],
     [`postgres://ada:\${env:CONNECTOR_KEY}@${host}`, `postgres://ada:\${env:CONNECTOR_KEY}@${host}`],
   ];
-  const mixedAs = (side: number): Record<string, unknown> => Object.fromEntries(mixed.map((it, index) => [`mixed.${index}`, it[side]]));
+  const mixedAs = (side: number): Record<string, unknown> => Object.fromEntries(mixed.map((it, index) => [`openlineage.mixed.${index}`, it[side]]));
   const secrets = {
     ...mixedAs(0),
     "db.password": "hunter2-plain",
-    "db.url": `postgres://ada:hunter2-in@url@${host}/shop?password=hunter2-query&tls=on`,
-    "db.options": "user=ada;pwd=hunter2-pair",
-    "http.headers": "Accept: */*, X-Api-Key: hunter2-header",
+    "openlineage.db.url": `postgres://ada:hunter2-in@url@${host}/shop?password=hunter2-query&tls=on`,
+    "openlineage.db.options": "user=ada;pwd=hunter2-pair",
+    "openlineage.http.headers": "Accept: */*, X-Api-Key: hunter2-header",
   };
-  await create(demo, { name: "secretive", "kafka.topic": "secretive", "db.host": host, "api.token": "${env:CONNECTOR_KEY}", ...secrets });
+  await create(demo, { name: "secretive", "kafka.topic": "secretive", "openlineage.db.host": host, "api.token": "${env:CONNECTOR_KEY}", ...secrets });
   const answers: Promise<string>[] = [];
   page.on("response", (it) => it.url().includes("/api/") && answers.push(it.text().catch(() => "")));
   await page.goto(`${demo.url}/connectors/secretive`);
-  await expect(page.getByRole("row", { name: /db.url/ })).toContainText(`postgres://ada:[hidden]@${host}/shop?password=[hidden]&tls=on`);
+  await expect(page.getByRole("row", { name: /openlineage.db.url/ })).toContainText(`postgres://ada:[hidden]@${host}/shop?password=[hidden]&tls=on`);
   await expect(page.getByRole("row", { name: /api.token/ })).toContainText("${env:CONNECTOR_KEY}");
 
   let dialog = await open(page, "Edit");
@@ -119,10 +119,10 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   await expect(page.getByRole("table", { name: "settings" })).toContainText("secretive-too");
 
   dialog = await open(page, "Edit");
-  await dialog.getByLabel("db.host", { exact: true }).fill(demo.parts.broker ?? "");
+  await dialog.getByLabel("openlineage.db.host", { exact: true }).fill(demo.parts.broker ?? "");
   await dialog.getByRole("button", { name: "Save" }).click();
-  await expect(dialog.getByLabel("db.password", { exact: true })).toHaveAccessibleDescription(/again, because db.host has changed/);
-  expect(await stored(demo, "secretive")).toMatchObject({ "db.host": host });
+  await expect(dialog.getByLabel("db.password", { exact: true })).toHaveAccessibleDescription(/again, because openlineage.db.host has changed/);
+  expect(await stored(demo, "secretive")).toMatchObject({ "openlineage.db.host": host });
   await dialog.getByLabel("db.password", { exact: true }).fill("hunter2-typed");
   expect(await commandOf(dialog)).toContain('--set db.password="${SETTING_DB_PASSWORD:?}"');
   expect(await commandOf(dialog)).not.toMatch(/hunter2|\[hidden\]/);
