@@ -33,7 +33,10 @@ fn write(folder: &TempDir, name: &str, text: &str) {
 }
 
 fn node(folder: &TempDir, lines: &str, options: &str) -> std::process::Command {
-    write(folder, "node.properties", &format!("{COMMON}\n{lines}"));
+    // A strict check refuses a key with two values.
+    let key = |line: &str| line.split('=').next().map(|it| it.trim().to_owned());
+    let common = COMMON.lines().filter(|line| lines.lines().all(|own| key(own) != key(line)));
+    write(folder, "node.properties", &Vec::from_iter(common.chain([lines])).join("\n"));
     program(folder, &format!("--config node.properties --strict {options}"))
 }
 
