@@ -29,7 +29,8 @@ pub fn started(broker: &Broker, server: &ServerConfig) {
 
 /// After `--check`.
 pub fn checked(server: &ServerConfig, check: &StartCheck) {
-    let mut text = String::from(match check.warnings.is_empty() {
+    let ineffective = headwater_service::ineffective_settings();
+    let mut text = String::from(match check.warnings.is_empty() && ineffective.is_empty() {
         true => "The configuration is good.\n",
         false => "The node can start, with warnings.\n",
     });
@@ -58,6 +59,9 @@ pub fn checked(server: &ServerConfig, check: &StartCheck) {
     }
     for warning in &check.warnings {
         line("warning", warning);
+    }
+    for setting in &ineffective {
+        line("no effect", setting);
     }
     say(&text);
 }

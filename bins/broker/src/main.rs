@@ -90,10 +90,12 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     let log_level = logging::start(&arguments.log_level).map_err(|error| bad(error.to_string()))?;
     let Loaded { server, security_warnings, .. } =
         headwater_launch::load(&arguments.broker, headwater_launch::Reader::Broker).map_err(bad)?;
+    if arguments.check && arguments.broker.strict {
+        headwater_service::refuse_ineffective_settings().map_err(bad)?;
+    }
     limit_memory(&server, Servers::Broker);
     if arguments.check {
         security_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        headwater_service::refuse_ineffective_settings().map_err(bad)?;
         greeting::checked(&server, &check_folders(&server).map_err(bad)?);
         return Ok(Outcome::Stopped);
     }

@@ -171,7 +171,7 @@ fn only_strict_refuses_a_repeated_key_or_a_comment() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("f"), "broker.rack=a\nbroker.rack=b # note").unwrap();
     let lenient = run(folder.path(), &["--config", "f", "--check"]);
-    let strict = run(folder.path(), &["--config", "f", "--strict"]);
+    let strict = run(folder.path(), &["--config", "f", "--check", "--strict"]);
     assert_eq!((code(&lenient), code(&strict)), (0, 2));
     for said in [stdout(&lenient), stderr(&strict)] {
         assert!(said.contains("in lines 1 and 2") && said.contains("on its own line"), "{said}");

@@ -98,7 +98,8 @@ fn a_check_reads_the_connector_files() {
     let files = [("worker", STANDALONE), ("typo", &typo), ("wrong", &wrong), ("empty", "")];
     let folder = folder_with(&files);
     for (line, code, expected) in [
-        ("worker typo", 2, "typo: tasks.mx: it is unknown and ignored; did you mean tasks.max?"),
+        ("worker typo --strict", 2, "typo: tasks.mx: it is unknown"),
+        ("worker typo", 0, "typo: tasks.mx: it is unknown and ignored; did you mean tasks.max?"),
         ("worker wrong", 2, "wrong: tasks.max: 'many'"),
         ("worker typo typo", 2, "the same name"),
         ("worker empty", 2, "no line connector.class"),

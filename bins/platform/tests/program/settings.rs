@@ -156,30 +156,28 @@ fn an_error_in_the_settings_of_an_embedded_service_names_their_prefix() {
 }
 
 #[test]
-fn a_check_refuses_the_near_misses_in_each_servers_file() {
+fn a_strict_check_refuses_the_near_misses_in_each_servers_file() {
     let folder = TempDir::new().unwrap();
     for (part, own) in [
-        ("broker", "broker.rack"),
         ("registry", "schema.registry.group.id"),
         ("connect", "group.id"),
-        ("sql", "ksql.hidden.topics"),
+        ("sql", "host.name"),
         ("rest", "host.name"),
         ("console", "host.name"),
     ] {
         let check = |lines: String, options: &str| {
             std::fs::write(folder.path().join("f"), lines).unwrap();
-            let file = if part == "broker" { "--config f" } else { "f" };
-            finish(&mut program(&folder, &format!("{part} {file} --check {options}")))
+            finish(&mut program(&folder, &format!("{part} f --check --strict {options}")))
         };
         let stock = format!("{own}=a\n{own}=a\nconfluent.support.metrics.enable=false");
         let (code, said) = check(stock, &format!("--set {own}=b"));
         assert_eq!(code, 0, "{part}: {said}");
-        let wrong = format!("{own}=a\n{own}=b # note\n{own}s=a\nretention.ms=1\ntopics=a");
+        let wrong = format!("{own}=a\n{own}=b # note\nlistenres=a\nretention.ms=1\ntasks.max=1");
         let (code, said) = check(wrong, "");
         let refusal = said.split_once("headwater-platform: ").unwrap_or_default().1;
-        let typo = format!("did you mean {own}?");
+        let typo = "did you mean listeners?";
         for text in
-            ["in lines 1 and 2", "put a comment on its own line", &typo, "retention.ms", " topics"]
+            ["in lines 1 and 2", "put a comment on its own line", typo, "retention.ms", "tasks.max"]
         {
             assert!(code == 2 && refusal.contains(text), "{part}: {text}: {said}");
         }
@@ -189,20 +187,18 @@ fn a_check_refuses_the_near_misses_in_each_servers_file() {
 }
 
 #[test]
-fn a_file_with_ineffective_settings_starts_also_under_systemd_and_says_so() {
+fn a_file_with_ineffective_settings_starts_and_says_so() {
     let folder = TempDir::new().unwrap();
     let lines = "num.partitions=2\nnum.partitions=3\nregistry.listenres=a";
     std::fs::write(folder.path().join("f"), lines).unwrap();
     let line =
         format!("{BROKER} --registry-listen 0 --without connect,sql,rest,console --config f");
-    let mut unit = std::process::Command::new("sh");
-    unit.current_dir(&folder).env("INVOCATION_ID", "1");
-    unit.args(["-c", r#"SYSTEMD_EXEC_PID=$$ exec "$0" --config f --check"#]);
-    let (code, said) = finish(unit.arg(program(&folder, "").get_program()));
-    assert_eq!(code, 0, "{said}");
-    assert_eq!(finish(program(&folder, &line).arg("--check").env("INVOCATION_ID", "1")).0, 2);
+    let (code, said) = finish(program(&folder, &line).args(["--check", "--log", "off"]));
+    assert!(code == 0 && said.matches("warning no effect").count() == 2, "{said}");
+    assert_eq!(finish(program(&folder, &line).args(["--check", "--strict"])).0, 2);
 
-    let mut node = Running::start(&mut program(&folder, &line));
+    // The Helm chart passes this option.
+    let mut node = Running::start(program(&folder, &line).arg("--strict"));
     let (status, text) = ask(&node.registry(), "GET /readyz", "", "");
     assert!(status == 200 && text.contains("ineffective_settings: "), "{text}");
     let (code, said) = node.stop();

@@ -1,7 +1,7 @@
 //! The settings in this process's files that take no effect.
 //!
 //! A file that starts one release must start the next, so a misspelt name or a repeated key stops no server. The reader
-//! of the file records it here. Then `--check` refuses it, and the health check fails.
+//! of the file records it here. Then `--strict` refuses it, and the health check fails.
 
 use crate::{Finding, Properties, Setting, Settings};
 use parking_lot::Mutex;

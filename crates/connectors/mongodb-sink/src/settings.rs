@@ -100,7 +100,8 @@ pub(crate) const ID_KEY_TYPE: Setting = projection(
 pub(crate) const ID_KEY_LIST: Setting = Setting::list(
     "document.id.strategy.partial.key.projection.list",
     "Its fields. The default is `key.projection.list`.",
-);
+)
+.of(Syntax::Wildcard);
 pub(crate) const ID_VALUE_TYPE: Setting = projection(
     "document.id.strategy.partial.value.projection.type",
     "The kind of list for `PartialValueStrategy`. The default is `value.projection.type`.",
@@ -108,7 +109,8 @@ pub(crate) const ID_VALUE_TYPE: Setting = projection(
 pub(crate) const ID_VALUE_LIST: Setting = Setting::list(
     "document.id.strategy.partial.value.projection.list",
     "Its fields. The default is `value.projection.list`.",
-);
+)
+.of(Syntax::Wildcard);
 pub(crate) const STRATEGY: Setting =
     Setting::text("writemodel.strategy", "The write for a record with a value.")
         .one_of(class!(

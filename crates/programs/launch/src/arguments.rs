@@ -40,7 +40,7 @@ pub struct BrokerArguments {
     #[arg(long, value_name = "USER")]
     pub add_scram: Vec<String>,
 
-    /// Refuse unknown configuration keys instead of warning of them
+    /// Refuse unknown broker settings, and with --check all settings that take no effect
     #[arg(long, env = "HEADWATER_STRICT", value_parser = FalseyValueParser::new())]
     pub strict: bool,
 }

@@ -15,6 +15,9 @@ use std::path::PathBuf;
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";
 
+/// The broker's option has the same id, and covers all parts.
+pub(crate) const STRICT: &str = "strict";
+
 pub(crate) fn bootstrap_server() -> Arg {
     Arg::new(BOOTSTRAP_SERVER)
         .long(BOOTSTRAP_SERVER)
@@ -104,8 +107,13 @@ impl Names {
             "Set one key, stronger than the file and the variables {}*; may be repeated",
             self.variables
         ));
+        let strict = Arg::new(STRICT)
+            .long(STRICT)
+            .action(ArgAction::SetTrue)
+            .requires("check")
+            .help("With --check, refuse the settings that take no effect");
         match mode {
-            Mode::Alone => command.args([file.long(None), bootstrap_server(), listen, set]),
+            Mode::Alone => command.args([file.long(None), bootstrap_server(), listen, set, strict]),
             Mode::Together => command.args([file, listen, set]),
         }
     }

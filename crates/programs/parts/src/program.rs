@@ -4,7 +4,7 @@
 
 use crate::KINDS;
 use crate::demo::{self, Demo};
-use crate::options::{BOOTSTRAP_SERVER, bootstrap_server};
+use crate::options::{BOOTSTRAP_SERVER, STRICT, bootstrap_server};
 use crate::part::{Context, Facts, Kind, Mode, Part};
 use crate::status::{Refusal, Reporter, Statuses};
 use crate::supervisor::Supervisor;
@@ -171,12 +171,17 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     parts.iter().for_each(|(_, part)| part.link(&context));
     if matches.get_flag("check") {
         check_ports(&parts).map_err(bad)?;
-        headwater_service::refuse_ineffective_settings().map_err(bad)?;
+        // A build without the broker has the option only in its subcommands.
+        if matches.try_get_one::<bool>(STRICT).is_ok_and(|it| it == Some(&true)) {
+            headwater_service::refuse_ineffective_settings().map_err(bad)?;
+        }
         for (name, part) in parts {
             let mut facts = part.check().map_err(|text| bad(of_part(name, &text)))?;
             facts.push(("settings", "good".to_owned()));
             say(name, &facts);
         }
+        let ineffective = headwater_service::ineffective_settings().into_iter();
+        say("warning", &ineffective.map(|text| ("no effect", text)).collect());
         return Ok(());
     }
     parts.extend(crate::growth::part(&context).map(|part| (crate::growth::NAME, part)));

@@ -93,7 +93,7 @@ pub(crate) fn check<S: Service>(service: &S, properties: &Properties) -> Result<
     .map_err(|text| with_prefix_hint(properties.names.part, text))
 }
 
-/// Records the warnings that `--check` refuses and the health check reports. A variable that resembles no setting may
+/// Records the warnings that `--strict` refuses and the health check reports. A variable that resembles no setting may
 /// be meant for another program.
 pub(crate) fn report_ineffective(names: &Names, source: &str, warnings: &[Finding]) {
     let variables = crate::variables::settings(names.variables, std::env::vars_os());

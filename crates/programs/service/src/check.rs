@@ -1,19 +1,13 @@
-//! The step of `--check` that all servers share.
+//! The steps of `--check` and `--strict` that all servers share.
 
-use crate::systemd;
+pub use headwater_settings::ineffective_settings;
 
-/// Refuses the settings of this process that take no effect.
-///
-/// Our units run `--check` before each start, and a file that has started an earlier release must still start. So
-/// systemd's check passes.
+/// The step of `--check --strict`. A start must not take it, because the file may have started an earlier release. The
+/// Helm chart starts each server with `--strict`.
 ///
 /// # Errors
-/// A line for each such setting.
+/// A line for each setting of this process that takes no effect.
 pub fn refuse_ineffective_settings() -> Result<(), String> {
-    let lines = headwater_settings::ineffective_settings();
-    if lines.is_empty() || systemd::has_started_us() {
-        return Ok(());
-    }
-    let outcome = "a server starts with these settings, but its health check fails";
-    Err(format!("{}\n{outcome}", lines.join("\n")))
+    let lines = ineffective_settings();
+    if lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
 }

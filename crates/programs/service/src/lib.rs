@@ -26,7 +26,7 @@ mod optimisation;
 mod signals;
 pub mod systemd;
 
-pub use check::refuse_ineffective_settings;
+pub use check::{ineffective_settings, refuse_ineffective_settings};
 pub use optimisation::{is_optimised, warn_if_unoptimised};
 pub use signals::Signals;
 

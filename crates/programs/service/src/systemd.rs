@@ -14,14 +14,6 @@ pub fn notify(state: &str) {
     }
 }
 
-/// Whether this process is a command of a unit. A shell or a CI job below systemd only inherits the variables.
-pub(crate) fn has_started_us() -> bool {
-    // systemd sets the process id from version 248 on.
-    let is_named =
-        env::var("SYSTEMD_EXEC_PID").is_ok_and(|id| id == std::process::id().to_string());
-    env::var_os("INVOCATION_ID").is_some() && (is_named || std::os::unix::process::parent_id() == 1)
-}
-
 fn send(socket: &OsString, state: &str) -> io::Result<()> {
     let datagram = UnixDatagram::unbound()?;
     #[cfg(target_os = "linux")]

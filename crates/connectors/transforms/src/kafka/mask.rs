@@ -1,6 +1,6 @@
 //! `MaskField`, which overwrites fields.
 
-use super::FLAT_NAMES;
+use super::{FLAT_NAMES, misspelt};
 use crate::cache::Plans;
 use crate::data::{Row, Side, entries, entry, put};
 use crate::error::{Result, failure};
@@ -40,10 +40,12 @@ impl Transform for MaskField {
         let mask = |value: &Value, name: &str| {
             masked(value, self.replacement.as_ref()).map_err(|it| it.in_field(name))
         };
+        let hidden = self.fields.iter().map(|name| &**name);
         match schema {
             _ if value.is_null() => {}
             None => {
                 let entries = entries(value)?;
+                misspelt::check(hidden, entries.iter().filter_map(|(key, _)| key.as_str()))?;
                 for name in &self.fields {
                     let new = mask(entry(entries, name), name)?;
                     put(entries, name, new);
@@ -51,6 +53,8 @@ impl Transform for MaskField {
             }
             Some(schema) => {
                 let (row, fields) = self.plans.get(schema, || {
+                    let names = Vec::from_iter(schema.fields().map(|field| field.name()));
+                    misspelt::check(hidden, names.into_iter())?;
                     let find =
                         |name: &ByteString| Some((schema.field(name)?.index(), name.clone()));
                     let fields = self.fields.iter().filter_map(find).collect();

@@ -1,6 +1,6 @@
 //! `ReplaceField`, which removes and renames fields.
 
-use super::FLAT_NAMES;
+use super::{FLAT_NAMES, misspelt};
 use crate::cache::Plans;
 use crate::data::{Row, Side, entries, keep, like, put};
 use crate::error::Result;
@@ -66,10 +66,12 @@ impl Transform for ReplaceField {
         let stays = |name: &str| {
             !self.exclude.contains(name) && (self.include.is_empty() || self.include.contains(name))
         };
+        let hidden = self.exclude.iter().map(String::as_str);
         match schema {
             _ if value.is_null() => {}
             None => {
                 let (entries, mut renamed) = (entries(value)?, BTreeMap::new());
+                misspelt::check(hidden, entries.iter().filter_map(|(key, _)| key.as_str()))?;
                 entries.retain_mut(|(key, value)| match key.as_str() {
                     Some(name) if stays(name) => {
                         let new = self.renames.get(name);
@@ -82,6 +84,8 @@ impl Transform for ReplaceField {
             }
             Some(schema) => {
                 let (row, kept, new) = self.plans.get(schema, || {
+                    let names = Vec::from_iter(schema.fields().map(|field| field.name()));
+                    misspelt::check(hidden, names.into_iter())?;
                     let mut new = like(schema, Type::Struct);
                     for field in schema.fields().filter(|field| stays(field.name())) {
                         let name = self.renames.get(field.name()).map_or(field.name(), |it| &**it);

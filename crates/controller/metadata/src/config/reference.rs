@@ -45,8 +45,9 @@ each dot: `HEADWATER_LOG_DIRS` is `log.dirs`. Two underscores are an underscore,
 (`KAFKA_LOG_DIRS`), and takes `CLUSTER_ID` for `cluster.id`. If such a variable is not UTF-8, the
 broker does not start.
 
-An unknown name, a key with two values or a comment behind a value fails `--check` and the health check.
-A start only warns, and takes the last value. With `--strict` an unknown name stops it.
+An unknown name, a key with two values or a comment behind a value fails the health check.
+A start and `--check` name the fix, and take the last value. With `--strict` an unknown name is an error, and with
+`--check --strict` each of them is.
 `--check` looks at everything, names all that is wrong, and exits. If it passes, a start accepts the settings too.
 
 `listener.name.NAME.SETTING` gives one listener its own `ssl.*`, `sasl.*` and limits of connections.

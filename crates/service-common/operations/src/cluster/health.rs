@@ -4,7 +4,7 @@ use super::mirrors::Mirrors;
 use super::reports::Reports;
 use super::services::{Probes, Services};
 use super::survey::{Survey, survey};
-use super::{checks, entries, memory, shares};
+use super::{checks, drain, entries, memory, shares};
 use crate::layout::LOOK_EVERY;
 use crate::{Error, tier};
 use headwater_client::AdminClient;
@@ -122,6 +122,9 @@ async fn judge(
         }
     };
     let ok = findings.iter().all(|finding| finding.severity == Severity::Advice);
+    if ok && let Some(node) = options.before_stop {
+        drain::check_unlisted(admin, &survey.layout, node).await?;
+    }
     let unchecked = UNCHECKED.iter().filter(|it| findings.iter().any(|one| one.kind == it.0));
     let unchecked = unchecked.map(|(_, part)| *part).collect();
     Ok(Report {
