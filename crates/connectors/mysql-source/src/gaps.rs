@@ -82,7 +82,6 @@ impl Gaps {
         (before, tables): (&Before, &Tables),
     ) -> Result<(), Error> {
         let fold = |name: &Name| task.server.fold(name);
-        let mut pairs = Vec::new();
         match ddl {
             Ddl::Create { name, is_conditional, .. } => {
                 let name = fold(name);
@@ -103,10 +102,6 @@ impl Gaps {
                 let name = fold(name);
                 for clause in clauses {
                     let other = match clause {
-                        Clause::RenameTable(new) => {
-                            pairs.push((name.clone(), fold(new)));
-                            continue;
-                        }
                         Clause::MovesRows(other) => other.as_ref(),
                         Clause::OtherTable(other) => Some(other),
                         _ => continue,
@@ -123,10 +118,11 @@ impl Gaps {
                         .await?;
                 }
             }
-            Ddl::Rename(all) => pairs.extend(all.iter().map(|(from, to)| (fold(from), fold(to)))),
             Ddl::Drop(_) => before.keys().for_each(|it| self.drop_table(task, it)),
-            Ddl::Unknown(_) => {}
+            Ddl::Rename(_) | Ddl::Unknown(_) => {}
         }
+        let pairs = ddl.renamed_tables().into_iter().map(|(from, to)| (fold(from), fold(to)));
+        let pairs: Vec<_> = pairs.collect();
         self.rename(task, spare, pairs, (before, tables)).await?;
         let parser = Parser::new(sql, Dialect::default());
         if parser.has_cascade()

@@ -1,8 +1,9 @@
-//! Reads the captured tables for the checks of `headwater_debezium::hiding`, and follows renamed columns.
+//! Reads the captured tables for the checks of `headwater_debezium::hiding`, and follows renamed columns and tables.
 
 use crate::catalog::{self, Listed};
 use crate::cell::Cell;
 use crate::column::Definition;
+use crate::gaps::Before;
 use crate::layout::Layout;
 use crate::name::Name;
 use crate::settings::{Config, SnapshotMode};
@@ -81,6 +82,37 @@ pub(crate) fn check_renames(config: &Config, ddl: &Ddl) -> Result<(), Error> {
                 "the config hides {before}, but records would show its values as {after}: write {table}.({old}|{new}) \
                  in column.exclude.list or in the mask"
             )));
+        }
+    }
+    Ok(())
+}
+
+/// The same for a statement that renames tables.
+pub(crate) fn check_table_renames(
+    task: &Task<'_>,
+    ddl: &Ddl,
+    before: &Before,
+) -> Result<(), Error> {
+    let (config, common) = (task.config, &task.config.common);
+    let renames = ddl.renamed_tables().into_iter();
+    let renames: Vec<_> =
+        renames.map(|(from, to)| (task.server.fold(from), task.server.fold(to))).collect();
+    for (old, definition) in before {
+        let new = renames.iter().fold(old, |name, (from, to)| if from == name { to } else { name });
+        // An online migration replaces the table, and sets the original aside under an unused name.
+        let is_set_aside =
+            renames.iter().any(|(_, to)| to == old) && renames.iter().all(|(from, _)| from != new);
+        if is_set_aside || !config.captures(new) {
+            continue;
+        }
+        for column in definition.columns.iter().map(|it| &it.name) {
+            let (hidden, shown) = (format!("{old}.{column}"), format!("{new}.{column}"));
+            if common.hides(&hidden) && !common.hides(&shown) && common.columns.allows(&shown) {
+                return Err(Error::fatal(format!(
+                    "the config hides {hidden}, but records would show its values as {shown}: write \
+                     ({old}|{new}).{column} in column.exclude.list or in the mask"
+                )));
+            }
         }
     }
     Ok(())

@@ -228,6 +228,7 @@ impl Stream<'_> {
         let (task, config) = (self.task, self.task.config);
         crate::masks::check_renames(config, ddl)?;
         let before = gaps::before(task, &self.tables, names);
+        crate::masks::check_table_renames(task, ddl, &before)?;
         self.tables.apply(task, &mut self.spare, ddl, &self.changes.event_end).await?;
         self.gaps.ddl(task, &mut self.spare, (&query.sql, ddl), (&before, &self.tables)).await?;
         names.iter().for_each(|it| self.chunks.forget(it));

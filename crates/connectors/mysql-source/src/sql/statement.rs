@@ -74,6 +74,21 @@ impl Statement {
 }
 
 impl Ddl {
+    /// The old and the new names of tables, in the order in which the server renames them.
+    pub(crate) fn renamed_tables(&self) -> Vec<(&Name, &Name)> {
+        match self {
+            Self::Rename(pairs) => pairs.iter().map(|(from, to)| (from, to)).collect(),
+            Self::Alter(name, clauses) => clauses
+                .iter()
+                .filter_map(|clause| match clause {
+                    Clause::RenameTable(new) => Some((name, new)),
+                    _ => None,
+                })
+                .collect(),
+            Self::Create { .. } | Self::Drop(_) | Self::Unknown(_) => Vec::new(),
+        }
+    }
+
     /// The tables and databases that it changes.
     pub(crate) fn names(&self) -> Vec<Name> {
         match self {

@@ -32,6 +32,29 @@ async fn a_mask_that_would_not_hide_its_column_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs MySQL and MariaDB"]
+async fn a_renamed_table_exposes_no_hidden_column() {
+    let database = Database::take("mysql").await;
+    database.run(TABLE).await;
+    let mut worker = database.worker(&[("column.exclude.list", "shop.t.card")]);
+    worker.drain(&database).await;
+    database.run("create table copy like t; rename table t to old, copy to t").await;
+    worker.drain(&database).await;
+
+    for (statement, new, advice) in [
+        ("rename table t to u", "u", "(shop.t|shop.u).card"),
+        ("alter table u rename to v", "v", "(shop.u|shop.v).card"),
+    ] {
+        database.run(&format!("{statement}; insert into {new} values ('{new}', 'hunter2')")).await;
+        worker.fails_with(advice).await;
+        worker.set(&[("column.exclude.list", advice)]);
+        worker.drain(&database).await;
+    }
+    let changes = worker.take_changes().to_string();
+    assert!(changes.contains(r#""v""#) && !changes.contains("hunter2"), "{changes}");
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL and MariaDB"]
 async fn a_topic_with_clear_keys_is_refilled_with_hashes_and_no_offset_has_a_key() {
     let database = Database::take("mysql").await;
     database.run(TABLE).await;
