@@ -10,11 +10,16 @@ use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, DeleteGroups, ListGroupOffsets, PartitionKey,
 };
 use headwater_consumer::{Checkpoint, Consumer, Isolation, StartAt, TopicIdentity, Verdict};
-use headwater_operations::{Error, tier};
+use headwater_operations::transactions::hanging;
+use headwater_operations::{Error, Selection, tier};
 use headwater_producer::Record;
 
 const SCHEMAS: &str = "_schemas";
 const MODE: &str = "headwater.iceberg.mode";
+const SECURED: [(&str, &str); 2] = [
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("allow.everyone.if.no.acl.found", "true"),
+];
 const AT_ONCE: [(&str, &str); 1] = [("local.retention.bytes", "0")];
 
 impl Side {
@@ -200,11 +205,7 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
     until_saved(&bucket, &["SCHEMA", "readers", MODE, mark]).await;
     drop(first);
 
-    let secured = [
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-        ("allow.everyone.if.no.acl.found", "true"),
-    ];
-    let second = bucket.broker_with("second", &secured);
+    let second = bucket.broker_with("second", &SECURED);
     let side = Side::new(second.bootstrap(), Vec::new());
     let acls = [
         (ResourceType::Topic, TOPIC),
@@ -213,6 +214,13 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
     ]
     .map(|(kind, name)| {
         Acl::allow("User:other", Operation::All, Resource::literal(kind, name)).unwrap()
+    });
+    assert!(side.admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
+    let refusal = tier::plan_restore(&side.admin, &[]).await.unwrap_err().to_string();
+    assert!(refusal.contains("DESCRIBE on all topics"), "{refusal}");
+    let acls = [TOPIC, SCHEMAS].map(|name| {
+        let topic = Resource::literal(ResourceType::Topic, name);
+        Acl::allow("User:ANONYMOUS", Operation::Describe, topic).unwrap()
     });
     assert!(side.admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
     let restore = async || {
@@ -233,4 +241,23 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
     assert_eq!(side.config(TOPIC, MODE).await.unwrap(), "value_json");
     assert_eq!(side.offset_with_note("readers").await, Some((5, "note".into())));
     assert_eq!(side.records_of(SCHEMAS).await.len(), 2);
+}
+
+#[tokio::test]
+async fn neither_a_backup_nor_a_search_succeeds_without_a_hidden_topic() {
+    let bucket = Bucket::create();
+    let broker = bucket.broker_with("first", &SECURED);
+    let side = Side::new(broker.bootstrap(), Vec::new());
+    side.create_tiered(&[], &[]).await;
+    let topic = Resource::literal(ResourceType::Topic, TOPIC);
+    let acl = Acl::allow("User:other", Operation::All, topic).unwrap();
+    assert!(side.admin.create_acls(vec![acl]).await.iter().all(Result::is_ok));
+
+    let errors = hanging::find(&side.admin, &Selection::default()).await.unwrap().errors;
+    assert!(matches!(errors[..], [Error::HiddenPartitions(1)]), "{errors:?}");
+    until("the backup has failed", async || {
+        let problem = tier::status(&side.admin, &[]).await?.backup_problem.ok_or("no problem")?;
+        same(problem.contains("the broker may not describe [hidden:"), true)
+    })
+    .await;
 }

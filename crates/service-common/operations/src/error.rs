@@ -66,7 +66,7 @@ pub enum Error {
         /// Its partitions that have no leader and no other replica.
         stranded: Vec<PartitionKey>,
     },
-    /// A drain cannot move these replicas.
+    /// A drain cannot move these replicas, or the cluster does not tell whether their broker can stop.
     #[error("broker {broker} holds {} of topics that you may not describe", counted(*.count, "replica"))]
     HiddenReplicas {
         /// The broker.

@@ -1,15 +1,18 @@
 //! Removes the topics that the sender may not describe from a response of the Mirror API.
 //!
-//! No topic and no finding is left out, so that a lagging or blocked mirror never looks ready for its cut-over.
+//! No topic and no finding is left out, and each finding keeps its kind, so that a lagging or blocked mirror never looks
+//! ready for its cut-over.
 
 use crate::call::Call;
-use headwater_protocol::extension::mirror::{difference_id, finding};
+use headwater_protocol::extension::mirror::finding;
 use headwater_protocol::messages::mirror::{DescribedMirror, MirrorFinding, MirrorResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::hidden::NAMELESS;
 
-const WITHHELD: Str =
-    Str::from_static("The text of this finding needs DESCRIBE on its topic, or on all topics.");
+/// A client gives no id to a finding whose text begins with [`NAMELESS`].
+const WITHHELD: Str = Str::from_static(
+    "[hidden] The text of this finding needs DESCRIBE on its topic, or on all topics.",
+);
 
 /// The kinds of findings whose texts name no topic of the source.
 const WITHOUT_TOPICS: [&str; 4] =
@@ -52,13 +55,8 @@ fn hide_topics(call: &Call<'_>, mirror: &mut DescribedMirror) {
 fn hide_in_finding(call: &Call<'_>, one: &mut MirrorFinding) {
     let has_no_topic = WITHOUT_TOPICS.contains(&&*one.kind);
     let is_about_visible = !one.subject.is_empty() && call.may_describe(&one.subject);
-    let message =
+    one.message =
         if has_no_topic || is_about_visible { call.shown_text(&one.message) } else { WITHHELD };
-    // The id of a difference is a checksum of its text, so a changed text would give an id that accepts nothing.
-    if message != one.message && difference_id(&one.kind, "", "").is_some() {
-        one.kind = Str::from_static(finding::HIDDEN);
-    }
-    one.message = message;
     if !has_no_topic && !one.subject.is_empty() {
         one.subject = call.shown_name(&one.subject);
     }

@@ -8,6 +8,7 @@ use headwater_metadata::image::Image;
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_tier::{Entry, SavedOffset};
+use headwater_types::hidden::is_alias;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeSet;
 
@@ -67,7 +68,7 @@ pub(super) async fn save(
 }
 
 /// The brokers silently leave out the groups and topics that the caller may not describe. The status of tiered storage
-/// needs the same permissions.
+/// needs the same permissions, and has such a topic under its alias.
 async fn check_permissions(
     admin: &AdminClient,
     image: &Image,
@@ -79,7 +80,8 @@ async fn check_permissions(
         Some(ErrorCode::ClusterAuthorizationFailed) => format!("{error}; {ADVICE}"),
         _ => error.to_string(),
     })?;
-    let visible: BTreeSet<_> = status.topics.iter().map(|it| it.tier_id).collect();
+    let visible: BTreeSet<_> =
+        status.topics.iter().filter(|it| !is_alias(&it.name)).map(|it| it.tier_id).collect();
     let hidden = image.tier_topics().find(|it| !visible.contains(&it.tier_id));
     match hidden.and_then(|it| image.topic(it.topic_id)) {
         Some(topic) => Err(format!("the broker may not describe {}; {ADVICE}", topic.name).into()),

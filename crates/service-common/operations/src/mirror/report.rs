@@ -2,6 +2,7 @@
 
 use headwater_protocol::extension::mirror::{difference_id, finding, state};
 use headwater_protocol::messages::mirror::MirrorFinding;
+use headwater_types::hidden;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -63,7 +64,9 @@ pub struct Finding {
 impl Finding {
     pub(super) fn new(kind: &str, subject: &str, message: String, is_blocker: bool) -> Self {
         let id = difference_id(kind, subject, &message);
-        let id = id.filter(|_| is_blocker || kind != finding::ACTIVE_JOB);
+        // The id is a checksum of the text, so that of a changed text would accept nothing.
+        let is_changed = message.contains("[hidden:") || message.starts_with(hidden::NAMELESS);
+        let id = id.filter(|_| !is_changed && (is_blocker || kind != finding::ACTIVE_JOB));
         Self { kind: kind.to_owned(), subject: subject.to_owned(), message, is_blocker, id }
     }
 

@@ -329,6 +329,14 @@ mod tests {
     }
 
     #[test]
+    fn a_difference_with_a_changed_text_has_no_id() {
+        let has_id =
+            |text: &str| Finding::new(finding::DIFFERENCE, "", text.into(), true).id.is_some();
+        assert!(has_id("The value is [hidden] at the source."));
+        assert!(!has_id("[hidden] The text needs DESCRIBE.") && !has_id("[hidden:id] differs."));
+    }
+
+    #[test]
     fn failures_block_and_findings_follow_their_topics() {
         let mut failed = topic("a", state::MIRRORING, &[(0, 1, 1), (1, 1, 1)]);
         let (partition_index, reason) = (ALL_PARTITIONS, "gone".into());

@@ -381,7 +381,7 @@ impl Saved {
     }
 }
 
-/// A caller that has only CREATE on the tiered topics still gets those, with a warning for each other part.
+/// A caller that may only describe and create the topics still gets the tiered ones, with a warning for each other part.
 fn warn_if_denied(
     outcome: Result<(), Error>,
     part: &str,

@@ -76,7 +76,8 @@ pub struct StoredTopic {
     id: Uuid,
 }
 
-/// Reads the store's list of topics. Each of `topics` is `NAME` or `NAME/TIER_ID`. It needs ALTER on the cluster.
+/// Reads the store's list of topics. Each of `topics` is `NAME` or `NAME/TIER_ID`. It needs ALTER on the cluster, and
+/// DESCRIBE on all topics.
 ///
 /// # Errors
 /// The store cannot be used. A named topic is not in the store, or another topic has its name. The store has several

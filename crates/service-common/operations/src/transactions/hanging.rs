@@ -141,6 +141,10 @@ async fn rows(
     errors: &mut Vec<Error>,
 ) -> Result<Vec<Row>, Error> {
     let layout = Layout::read_without_controller(admin).await?;
+    let hidden = selection.hidden_keys(&layout).len();
+    if hidden > 0 && !errors.iter().any(|error| matches!(error, Error::HiddenPartitions(_))) {
+        errors.push(Error::HiddenPartitions(hidden));
+    }
     let mut open = producers_of(admin, selection.keys(&layout)?, errors).await;
     open.retain(|(_, producer)| producer.transaction_start.is_some());
     if open.is_empty() {

@@ -12,6 +12,7 @@ use headwater_node::{
 };
 use headwater_protocol::extension::mirror::{action, finding, state};
 use headwater_protocol::messages::mirror::{MirrorRequest, MirrorResponse, MirrorSetting};
+use headwater_security::acl;
 use headwater_types::{
     EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
@@ -245,6 +246,26 @@ struct Denying(Mutex<Option<Operation>>);
 impl Authorizer for Denying {
     fn authorize(&self, _: &RequestContext, operation: Operation, _: Resource<'_>) -> Verdict {
         if *self.0.lock() == Some(operation) { Verdict::Denied } else { Verdict::Allowed }
+    }
+}
+
+/// Clients of all releases decide by the kind whether a cut-over is complete.
+#[test]
+fn a_finding_about_a_hidden_topic_keeps_its_kind() {
+    let broker = &mut Broker::start_with(Options::with_acls());
+    mirror(broker);
+    broker.grant("User:u", acl::Operation::Describe, acl::Resource::CLUSTER);
+    let kinds = [finding::DIFFERENCE, finding::OPEN_TRANSACTION, finding::ACTIVE_JOB];
+    let notes = kinds.map(|kind| {
+        let (subject, message) = ("a".to_owned(), "Topic 'a' differs.".to_owned());
+        MirrorDiagnostic { kind, subject, message, is_blocker: true }
+    });
+    broker.node.mirror_state().set_diagnostics("m", notes.into(), broker.now.monotonic_ms);
+    let user = broker.connect_as("User:u");
+    let described = broker.request_on(user, 0, &request(action::DESCRIBE, &[])).mirrors.remove(0);
+    assert!(described.findings.iter().map(|one| &*one.kind).eq(kinds));
+    for one in &described.findings {
+        assert!(one.is_blocker && one.message.starts_with("[hidden] "), "{one:?}");
     }
 }
 

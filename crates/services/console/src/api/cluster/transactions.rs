@@ -56,7 +56,9 @@ fn answer<T>(
     permissions: &Permissions,
 ) -> Transactions<T> {
     let gap = errors.into_iter().next().map(|error| {
-        match permissions.allows(Describe, Resource::Cluster) {
+        match permissions.allows(Describe, Resource::Cluster)
+            && permissions.may_describe_all_topics()
+        {
             true => Failure::from(error),
             // The error may name a topic or a transactional id that the user may not see.
             false => Failure::unavailable("A broker did not report all transactions"),
