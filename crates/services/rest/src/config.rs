@@ -29,8 +29,8 @@ const KEEP_KEYS: &str = "without it, the proxy rewrites JSON keys as Confluent's
     partition. While 0.1.4 still runs with it, make the clients send each `json` key as a `string` with its stored text, and each `jsonschema` key as \
     `binary` with its stored bytes. No record may name another partition than its path. Then remove the setting. \
     The changelog's upgrade notes from 0.1.4 have examples, and the other changes";
-const KEEP_FIELDS: &str = "the proxy rejects a value with a field that its Avro schema lacks. Add such fields to the \
-    schema, or make the clients leave them out. Then remove the setting";
+const KEEPS_FIELDS: &str = "it has no effect, because the proxy rejects a value with a field that its Avro schema \
+    lacks. Delete the line";
 
 /// A security setting that the proxy cannot honour.
 const fn refused(name: &'static str, fix: &'static str) -> Setting {
@@ -43,6 +43,7 @@ headwater_settings::table! {
     HOST_NAME = text("host.name");
     SERVES_V2 = flag("api.v2.enable").or("true");
     SERVES_V3 = flag("api.v3.enable").or("true");
+    UNKNOWN_FIELDS = text("avro.unknown.fields").one_of(&["ignore", "reject"]).or("reject");
     INSTANCE_TIMEOUT = at_least("consumer.instance.timeout.ms", 0).or("300000");
     INSTANCES = at_least("consumer.instances.max", 0);
     FETCH_WAIT = at_least("consumer.request.timeout.ms", 0).or("1000");
@@ -50,7 +51,6 @@ headwater_settings::table! {
     FETCH_BYTES = at_least("fetch.min.bytes", i64::MIN).or("-1");
     READERS = number("stream.readers.max", 0, u16::MAX as i64);
     _ = Setting::refused("api.compatibility", KEEP_KEYS).one_of(&["confluent"]);
-    _ = Setting::refused("avro.unknown.fields", KEEP_FIELDS).one_of(&["reject"]);
     _ = refused("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins");
     _ = refused("confluent.rest.auth.propagate.method", "set authentication.method=KAFKA, and the callers' ACLs apply");
     _ = refused("rate.limit.enable", USE_QUOTA);
@@ -166,6 +166,9 @@ impl RestConfig {
             [TABLE, OF_SERIALIZERS, &["bootstrap.servers", "schema.registry.url"].map(text)]
                 .concat();
         warnings.extend(unknown_settings(&known, given.keys()));
+        if own.text(UNKNOWN_FIELDS) == "ignore" {
+            warnings.push(Finding::ineffective(UNKNOWN_FIELDS.name, KEEPS_FIELDS));
+        }
 
         let http = HttpSettings::from_properties(own.given(), DEFAULT_PORT);
         let (instances_max, readers_max) = (own.value(INSTANCES), own.value::<u16>(READERS));

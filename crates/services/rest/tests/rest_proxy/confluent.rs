@@ -101,7 +101,8 @@ async fn values_with_schemas_have_confluents_json() {
 #[tokio::test]
 async fn a_member_that_an_avro_record_lacks_is_rejected() {
     let schema = avro_record("A", &[("id", json!("int")), ("discount", json!("int"))]);
-    let (site, value) = (Site::start(&[]).await, json!({"id": 1, "discount": 0, "discont": 30}));
+    let site = Site::start(&[("avro.unknown.fields", "ignore")]).await;
+    let value = json!({"id": 1, "discount": 0, "discont": 30});
     let body = json!({"value_schema": schema, "records": [{"value": value}]});
     let (status, of_v2) = site.produce("/topics/t", "avro", body).await;
     let body = json!({"value": {"type": "AVRO", "schema": schema, "data": value}});
@@ -117,11 +118,11 @@ async fn a_member_that_an_avro_record_lacks_is_rejected() {
     }
     assert!(site.lines("GET", "~/topics/t/records", "").await.is_empty());
 
-    let starts = |value| {
-        headwater_rest::RestConfig::from_properties(properties(&[("avro.unknown.fields", value)]))
-    };
-    assert!(starts("reject").is_ok());
-    assert!(starts("ignore").unwrap_err().to_string().contains("remove the setting"));
+    for (value, count) in [("reject", 0), ("ignore", 1)] {
+        let (given, mut warnings) = (properties(&[("avro.unknown.fields", value)]), Vec::new());
+        headwater_rest::RestConfig::read(&given, &mut warnings).unwrap();
+        assert_eq!(warnings.iter().filter(|it| it.is_ineffective).count(), count, "{value}");
+    }
 }
 
 /// The partitions are those that the proxy of 0.1.4 chose for the same requests with `api.compatibility=0.1.1`.
