@@ -6,6 +6,7 @@ pub(crate) mod flatten;
 pub(crate) mod headers;
 pub(crate) mod insert;
 pub(crate) mod mask;
+mod misspelt;
 pub(crate) mod predicates;
 pub(crate) mod replace;
 pub(crate) mod route;

@@ -174,6 +174,20 @@ fn a_repeated_name_leaves_no_secret_behind() {
 }
 
 #[test]
+fn a_misspelt_field_does_not_pass_in_the_clear() {
+    let plain = Data::schemaless(Value::Map(vec![("name".into(), "Hugo".into())]));
+    let row = Data::new(structure("t", &[("name", &text())]), Value::Struct(vec!["Hugo".into()]));
+    for (class, setting) in [("MaskField$Value", "fields"), ("ReplaceField$Value", "exclude")] {
+        for data in [&plain, &row] {
+            let apply = |field| chain(class, &[(setting, field)]).apply(record(data.clone()));
+            let error = apply("nmae").unwrap_err().to_string();
+            assert!(error.contains("Write `name`") && !error.contains("Hugo"), "{error}");
+            assert!(apply("email").is_ok());
+        }
+    }
+}
+
+#[test]
 fn an_error_names_the_transform_and_the_field_but_no_value() {
     let value = Data::schemaless(Value::Map(vec![("pin".into(), "secret".into())]));
     let error = chain("Cast$Value", &[("spec", "pin:int8")]).apply(record(value)).unwrap_err();
