@@ -64,7 +64,7 @@ async fn try_check(
     let mut probes = match acls {
         Some(acls) => selection.probes(&topic_names(&acls), pass.config),
         None if selection.has_prefix() => {
-            findings.differ("", unproven("topics", "--include"));
+            findings.differ("", unproven("topics"));
             return Ok(());
         }
         None => selection.probes(&BTreeSet::new(), pass.config),
@@ -72,7 +72,7 @@ async fn try_check(
     probes.retain(|probe, _| !listing.contains_key(probe));
     for probe in denied(pass, probes.keys().cloned().collect()).await? {
         if let Some(names) = probes.get(&probe) {
-            report_hidden(names, findings);
+            report_hidden(&pass.mirror.name, names, findings);
         }
     }
     Ok(())
@@ -95,7 +95,7 @@ async fn source_acls(pass: &Pass<'_>) -> Result<SourceAcls, AdminError> {
 async fn check_groups(pass: &Pass<'_>, findings: &mut Findings) -> Result<(), AdminError> {
     let selection = Selection::of(&pass.mirror.settings, "groups");
     if selection.has_prefix() {
-        findings.differ("", unproven("groups", "groups.include"));
+        findings.differ("", unproven("groups"));
         return Ok(());
     }
     let mut names = Vec::new();
@@ -139,24 +139,27 @@ async fn denied(pass: &Pass<'_>, topics: Vec<String>) -> Result<Vec<String>, Adm
     Ok(denied)
 }
 
-fn unproven(kind: &str, list: &str) -> String {
+fn unproven(kind: &str) -> String {
     format!(
         "The source may hide {kind} from the mirror, and does not show it the ACLs. Give the mirror's user DESCRIBE on the \
-         cluster there, or name each of the {kind} in {list}."
+         cluster there, or name each of the {kind} in its setting {kind}.include."
     )
 }
 
-fn report_hidden(names: &Names, findings: &mut Findings) {
-    let (subject, hidden) = match names {
-        Names::One(name) => (name.as_str(), format!("topic '{name}'")),
-        Names::Prefixed(prefix) if prefix.is_empty() => ("", "all topics".to_owned()),
+fn report_hidden(mirror: &str, names: &Names, findings: &mut Findings) {
+    let (subject, hidden, resource) = match names {
+        Names::One(name) => (name.as_str(), format!("topic '{name}'"), "that topic, if it exists"),
+        Names::Prefixed(prefix) if prefix.is_empty() => {
+            ("", "all topics".to_owned(), "the topic '*'")
+        }
         Names::Prefixed(prefix) => {
-            (prefix.as_str(), format!("all topics that begin with '{prefix}'"))
+            (prefix.as_str(), format!("all topics that begin with '{prefix}'"), "that prefix")
         }
     };
     let text = format!(
-        "The mirror's user may not describe {hidden} at the source, so a copy may be missing. Give it READ and \
-         DESCRIBE_CONFIGS there, or narrow the mirror with --include or --exclude."
+        "The mirror's user may not describe {hidden} at the source, so a copy may be missing. Allow it READ and \
+         DESCRIBE_CONFIGS on {resource}, or list only the topics that it sees: \
+         `headwater mirror alter {mirror} --config topics.include=TOPIC,TOPIC`."
     );
     findings.differ(subject, text);
 }
