@@ -303,6 +303,7 @@ async fn records_are_read_from_anywhere_to_the_end() {
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8(output.stderr).unwrap().contains("topic nothing"));
     let report = cluster.json("perf consume a --count 3");
+    assert!(report["records_per_second"].as_f64().unwrap() < 1e12, "{report}");
     assert_eq!((&report["records"], &report["bytes"]), (&json!(3), &json!(14)));
     assert_eq!(cluster.json("perf end-to-end new --count 20")["records"], 20, "it makes its topic");
     cluster.broker.shutdown().await.unwrap();

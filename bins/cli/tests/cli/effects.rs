@@ -32,6 +32,7 @@ fn a_near_miss_is_refused_with_the_right_spelling() {
         ("config alter --cluster --set retention.ms=-1", 1, "write log.retention.ms"),
         ("config alter --topic t --delete log.cleanup.policy", 1, "delete cleanup.policy"),
         ("acl add User:a read topic a,b --deny", 2, "one ACL for each topic"),
+        ("acl add User:a read topic app-* --prefix", 2, "write 'app-', without"),
         ("acl add Group:a read topic a", 1, "of the type 'Group'"),
         ("quota set --user * producer_byte_rate=1", 2, "all users"),
         ("quota set --client-id app-* producer_byte_rate=1", 1, "--default-client-id"),
@@ -50,10 +51,11 @@ fn a_stored_entry_fails_the_health_check_until_its_repair() {
     desk.ok("quota set --user a,b producer_byte_rate=1000000", "");
     desk.ok("cluster health", "");
     desk.ok("user delete a,b", "");
-    let remedy = finding(&desk)["remedy"].as_str().unwrap().to_owned();
+    let subject = finding(&desk)["subjects"][0].as_str().unwrap().to_owned();
+    assert!(!finding(&desk)["remedy"].as_str().unwrap().contains('`'));
     desk.ok("cluster health --brokers-only", "");
     desk.ok("cluster health --before-stop 1", "");
-    desk.ok(remedy.split('`').find_map(|it| it.strip_prefix("headwater ")).unwrap(), "");
+    desk.ok(subject.rsplit('`').find_map(|it| it.strip_prefix("headwater ")).unwrap(), "");
     desk.ok("cluster health", "");
 }
 

@@ -133,6 +133,7 @@ async fn a_script_needs_force_only_while_the_service_runs() {
     let sql = SqlServer::start(config.unwrap()).await.unwrap();
     let desk = desk.with("HEADWATER_SQL", sql.url());
 
+    desk.says("topic delete-records _schemas", "", 1, "deletion.protection=false`");
     let catalog = "_headwater-sql-default__catalog";
     for topic in ["_schemas", "shop-configs", "shop-offsets", catalog] {
         desk.says(&format!("topic delete {topic}"), "", 1, "--force");
@@ -140,6 +141,7 @@ async fn a_script_needs_force_only_while_the_service_runs() {
         desk.says(&format!("topic alter {topic} --partitions 99"), "", 1, "nothing was changed");
         let lift = format!("config alter --topic {topic} --set deletion.protection=false");
         desk.says(&format!("topic delete {topic} --force"), "", 1, &format!("`headwater {lift}`"));
+        desk.says(&format!("topic delete {topic}"), "", 1, &format!("`headwater {lift}`"));
         desk.ok(&lift, "");
     }
     let groups = services(&desk.json("group list")["groups"], "group");

@@ -95,6 +95,7 @@ fn the_end_is_at_an_open_transaction_and_the_command_says_so() {
             "{errors}"
         );
     }
+    assert_eq!(run(&broker, "consume t -e --from end", ""), (0, String::new(), String::new()));
     let all = run(&broker, "consume t -e --isolation-level read_uncommitted", "");
     assert_eq!(all, (0, "before\nhangs\nafter\n".to_owned(), String::new()));
     assert_eq!(run(&broker, "consume t -e -X isolation.level=committed", "").0, 2);

@@ -79,7 +79,7 @@ pub fn restore_secrets(
             _ => refusals.push(Finding::new(
                 name,
                 format!(
-                    "send the whole value, because {HIDDEN} stands only for an unchanged stored one"
+                    "send the secret itself: {HIDDEN} only keeps a stored value that is unchanged"
                 ),
             )),
         }

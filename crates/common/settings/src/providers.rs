@@ -190,7 +190,7 @@ impl Provider {
                 let entries = properties::parse(&source.read(path, allowed.as_deref())?)
                     .map_err(|bad| format!("{path}:{}: malformed \\uxxxx encoding", bad.line))?;
                 let repeats = properties::repeated_entries(&entries).into_iter();
-                let texts = repeats.filter(|it| it.key == key).map(|it| format!("{path}: {it}"));
+                let texts = repeats.filter(|it| it.key == key).map(|it| it.warning(path));
                 crate::record_ineffective(&format!("{path}:{key}"), texts.collect());
                 let entry = entries.into_iter().rfind(|entry| entry.key == key);
                 entry.map(|it| it.value).ok_or_else(|| format!("the file {path} has no key {key}"))

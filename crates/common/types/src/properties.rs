@@ -54,6 +54,13 @@ pub struct Repeat {
     pub lines: Option<(usize, usize)>,
 }
 
+impl Repeat {
+    /// The warning of a server, which reads `source` all the same.
+    pub fn warning(&self, source: &str) -> String {
+        format!("{source}: {self}. The last value is in effect")
+    }
+}
+
 impl fmt::Display for Repeat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} has two values", self.key)?;
@@ -62,7 +69,7 @@ impl fmt::Display for Repeat {
             Some((first, second)) => write!(f, ", in lines {first} and {second}")?,
             None => {}
         }
-        f.write_str("; give it once, with commas between the items of a list")
+        f.write_str("; give it only once (if it takes a list, put commas between the items)")
     }
 }
 
@@ -239,6 +246,7 @@ mod tests {
         assert_eq!(pairs("a=1\nb=2\na = 1 ").len(), 3);
         let repeat = Repeat { key: "a".into(), lines: Some((1, 4)) };
         assert!(repeat.to_string().starts_with("a has two values, in lines 1 and 4;"));
+        assert!(repeat.warning("f").ends_with("The last value is in effect"));
         assert_eq!(super::pairs("a=1\nb=2\n\na="), Err(TextError::Repeat(repeat)));
         assert_eq!(repeats([("a", "1", None), ("a", "2", None), ("a", "3", None)]).len(), 2);
     }

@@ -38,7 +38,7 @@ pub fn report_repeated_options(source: &str, pairs: &[(&str, &str)]) {
 
 /// Records the repeated keys of `source` for `--check` and the health check, and logs them once.
 pub fn report_repeats(source: &str, repeats: &[Repeat]) {
-    let texts = Vec::from_iter(repeats.iter().map(|repeat| format!("{source}: {repeat}")));
+    let texts = Vec::from_iter(repeats.iter().map(|repeat| repeat.warning(source)));
     if record_ineffective(source, texts.clone()) {
         texts.iter().for_each(|text| tracing::warn!("{text}"));
     }

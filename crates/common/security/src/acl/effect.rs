@@ -114,16 +114,27 @@ fn check_resource(Resource { kind, name, pattern }: Resource<'_>) -> Result<(), 
     }
     let refuse = |remedy: &str| Err(no_match(name, &word(kind), remedy));
     let is_topic = kind == ResourceType::Topic;
+    let is_pattern = |text: &str| {
+        is_glob(text)
+            || (is_topic && text.contains(|it: char| it == '*' || NOT_IN_TOPICS.contains(it)))
+    };
     let for_many = "give '*' alone for all, or only the beginning of the names as a prefix \
                     (--prefix, or the pattern type PREFIXED)";
     if name.trim() != name {
         refuse(&without_spaces(name))
     } else if is_topic && name.contains(|it: char| it == ',' || it == ';' || it.is_whitespace()) {
         refuse("add one ACL for each topic")
-    } else if is_glob(name)
-        || (is_topic && name.contains(|it: char| it == '*' || NOT_IN_TOPICS.contains(it)))
-    {
-        refuse(for_many)
+    } else if is_pattern(name) {
+        match name.strip_suffix('*').filter(|start| !start.is_empty() && !is_pattern(start)) {
+            Some(start) if pattern == PatternType::Prefixed => {
+                refuse(&format!("write {}, without the '*'", quoted(start)))
+            }
+            Some(start) => refuse(&format!(
+                "write {} as a prefix (--prefix, or the pattern type PREFIXED)",
+                quoted(start)
+            )),
+            None => refuse(for_many),
+        }
     } else if kind == ResourceType::User
         && !name.starts_with(USER)
         && !(pattern == PatternType::Prefixed && USER.starts_with(name))
@@ -288,8 +299,8 @@ mod tests {
             (Read, Resource::literal(Topic, "shop-*-eu"), "--prefix"),
             (Read, Resource::literal(Topic, "a|b"), "--prefix"),
             (Read, Resource::prefixed(Topic, "*"), "'*' alone"),
-            (Read, Resource::literal(Group, "shop-*"), "--prefix"),
-            (Read, Resource::prefixed(Group, "shop-*"), "--prefix"),
+            (Read, Resource::literal(Group, "shop-*"), "write 'shop-' as a prefix (--prefix"),
+            (Read, Resource::prefixed(Group, "shop-*"), "write 'shop-', without"),
             (Write, Resource::literal(TransactionalId, "*-eu"), "no transactional-id"),
             (CreateTokens, Resource::literal(User, "alice"), "write 'User:alice'"),
             (Create, Resource::literal(Group, "g"), "no operation create"),

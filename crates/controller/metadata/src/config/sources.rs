@@ -130,7 +130,7 @@ pub(super) fn repeats<'a>(settings: impl Iterator<Item = &'a Setting>) -> Vec<St
         source = place;
         items.push((name.as_str(), value.as_str(), line));
     }
-    properties::repeats(items).iter().map(|repeat| format!("{source}: {repeat}")).collect()
+    properties::repeats(items).iter().map(|repeat| repeat.warning(&source)).collect()
 }
 
 /// Parses settings from TOML. Keys may be dotted or nested in tables. Lists become comma-separated strings.

@@ -73,8 +73,19 @@ pub async fn guard_deletion(
     topics: &[String],
 ) -> Result<(), Failure> {
     let kinds = existing(admin, topics).await;
-    refuse_if_in_use(admin, global, &kinds, "deleted").await?;
+    refuse_if_in_use(admin, global, &kinds, "deleted", with_protection).await?;
     confirm(&losses(&kinds), "Delete that state?")
+}
+
+/// Adds the second step to the remedy for a deletion, if such a topic is protected by default.
+pub fn with_protection(step: &str, topic: &str, kind: TopicKind) -> String {
+    match kind {
+        TopicKind::SqlQuery | TopicKind::SqlLog | TopicKind::Ksqldb => step.to_owned(),
+        _ => format!(
+            "{step}. You must also lift the topic's protection: \
+             `headwater config alter --topic {topic} --set deletion.protection=false`"
+        ),
+    }
 }
 
 /// Stops a script that would destroy the state of a running service.
@@ -83,6 +94,7 @@ async fn refuse_if_in_use(
     global: &Global,
     kinds: &BTreeMap<String, TopicKind>,
     verb: &str,
+    remedy: fn(&str, &str, TopicKind) -> String,
 ) -> Result<(), Failure> {
     if terminal().is_none()
         && let Some((topic, kind)) = running::first_in_use(admin, global, kinds).await
@@ -91,8 +103,8 @@ async fn refuse_if_in_use(
         let text = format!(
             "nothing was {verb}, because {service} is running, and topic {topic} holds {content}"
         );
-        return Err(Failure::failed(text)
-            .with_remedy(format!("stop {service} first, or pass --force to lose that state")));
+        let step = format!("stop {service} first, or pass --force to lose that state");
+        return Err(Failure::failed(text).with_remedy(remedy(&step, topic, kind)));
     }
     Ok(())
 }
@@ -108,7 +120,7 @@ pub async fn guard_partitions(
 ) -> Result<(), Failure> {
     let mut kinds = existing(admin, topics).await;
     kinds.retain(|_, kind| *kind != TopicKind::SqlLog);
-    refuse_if_in_use(admin, global, &kinds, "changed").await?;
+    refuse_if_in_use(admin, global, &kinds, "changed", |step, _, _| step.to_owned()).await?;
     confirm(&losses(&kinds), "More partitions can make that state unusable. Add them?")
 }
 

@@ -29,15 +29,20 @@ async fn ask(admin: &AdminClient, broker: BrokerId) -> Vec<IneffectiveEntry> {
 }
 
 fn judge(entries: BTreeSet<IneffectiveEntry>) -> Finding {
-    let subjects = entries.iter().map(|entry| entry.subject.clone()).collect();
+    let subjects = entries.iter().map(with_repair).collect();
     let mut finding = checks::INEFFECTIVE_ENTRIES.finding(subjects);
-    let repairs = entries.iter().map(|entry| &entry.repair).filter(|repair| !repair.is_empty());
-    let commands = Vec::from_iter(BTreeSet::from_iter(repairs).iter().map(|it| format!("`{it}`")));
-    if !commands.is_empty() {
-        finding.remedy = format!(
-            "add what each entry was meant to say, because a resource without ACLs may be open to all. Then run {}",
-            commands.join(" and ")
+    if entries.iter().any(|entry| !entry.repair.is_empty()) {
+        finding.remedy = String::from(
+            "add what each entry was meant to say, because a resource without ACLs may be open to all. Then run the command beside it",
         );
     }
     finding
+}
+
+/// A list may be cut, and no command must appear without its reason.
+fn with_repair(entry: &IneffectiveEntry) -> String {
+    if entry.repair.is_empty() {
+        return entry.subject.clone();
+    }
+    format!("{} (repair: `{}`)", entry.subject, entry.repair)
 }

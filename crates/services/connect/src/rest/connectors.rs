@@ -21,6 +21,12 @@ use std::collections::BTreeMap;
 const NAME: &str = "name";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
+/// The error for a name that no connector may have.
+pub(super) fn check_name(name: &str) -> Option<Finding> {
+    let reason = "it must have no control characters, such as a tab or a line break";
+    name.contains(char::is_control).then(|| Finding::new(NAME, reason))
+}
+
 /// A config as a request gives it. `None` is null.
 type Given = BTreeMap<String, Option<String>>;
 
@@ -309,13 +315,13 @@ impl Api {
         state: Option<TargetState>,
     ) -> Outcome {
         let inner = config.entry(NAME.to_owned()).or_insert_with(|| name.to_owned());
+        if let Some(finding) = check_name(name).or_else(|| check_name(inner)) {
+            return Err(invalid(&[finding]));
+        }
         if *inner != name {
             return Err(Refusal::invalid(format!(
                 "The name is {name}, but the config's is {inner}"
             )));
-        }
-        if name.contains(char::is_control) {
-            return Err(invalid(&[Finding::new(NAME, "it must have no control characters")]));
         }
         self.runtime.authorize(caller, &config).map_err(Refusal::forbidden)?;
         let checked = match self.herder.is_held(name) {

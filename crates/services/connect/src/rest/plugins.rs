@@ -1,7 +1,7 @@
 //! The paths under `/connector-plugins`. Their answers come from the tables of settings.
 
 use super::answer::Refusal;
-use super::connectors::{given, split_nulls};
+use super::connectors::{check_name, given, split_nulls};
 use super::{Api, VERSION};
 use crate::connector_config::{COMMON, Checked, NAME, SINK, SOURCE};
 use crate::plugins::Plugin;
@@ -71,6 +71,7 @@ impl Api {
         let name = config.get(NAME.name).map(String::as_str).filter(|it| !it.trim().is_empty());
         if let Some(name) = name {
             caller.need(Operation::AlterConfigs, Resource::Connector(name))?;
+            errors.extend(check_name(name));
         }
         let checked = match self.admit(caller, name, &config).await? {
             Ok(whole) => {

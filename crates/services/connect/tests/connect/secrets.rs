@@ -124,8 +124,8 @@ async fn no_answer_has_a_secret_and_a_placeholder_keeps_it_at_its_address() {
     login.until_started_with(&format!("{CONFIG} mark=2")).await;
 
     assert_refused(follower, "host=b", "send the secret again, because host has changed").await;
-    assert_refused(follower, "url=db://ada:[hidden]@b/shop", "send the whole value").await;
-    assert_refused(follower, "mark=[hidden]", "send the whole value").await;
+    assert_refused(follower, "url=db://ada:[hidden]@b/shop", "send the secret itself").await;
+    assert_refused(follower, "mark=[hidden]", "send the secret itself").await;
     let copy = json!({"name": "copy", "config": changed(&shown, "name=copy")});
     assert_eq!(call(follower, "POST /connectors", copy).await.0, 400);
     assert!(login.validated.lock().iter().all(|it| it["host"] == "a" && it["pin"] == "hunter-pin"));

@@ -131,7 +131,7 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   expect(was).toMatchObject(mixedAs(1));
   const data = { replaces: "secretive", was, config: { ...GENERATOR, "kafka.topic": "[hidden]" } };
   const moved = (await (await page.request.post(`${demo.url}/api/connectors.save`, { data })).json()) as ConnectorCheck;
-  expect(moved.errors["kafka.topic"]).toContain("send the whole value");
+  expect(moved.errors["kafka.topic"]).toContain("send the secret itself");
   await page.close();
   const seen = (await Promise.all(answers)).join();
   expect(seen).toContain("[hidden]");

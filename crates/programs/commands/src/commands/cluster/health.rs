@@ -61,7 +61,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             writeln!(out, "Node {node} must {} be stopped now.", alarming("not"))?
         }
     }
-    for Finding { severity, message, subjects, remedy, .. } in &report.findings {
+    for Finding { severity, kind, message, subjects, remedy } in &report.findings {
         let severity = match severity {
             Severity::Critical => alarming("critical"),
             Severity::Warning => "warning".to_owned(),
@@ -69,9 +69,12 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         };
         let shown: Vec<_> =
             subjects.iter().take(SUBJECTS_SHOWN_MAX).map(|one| printable(one)).collect();
-        write!(out, "\n{severity}: {message}: {}", shown.join(", "))?;
+        // These subjects are sentences with a command, so each gets a line.
+        let (gap, separator) =
+            if *kind == "ineffective_entries" { ("\n  ", "\n  ") } else { (" ", ", ") };
+        write!(out, "\n{severity}: {message}:{gap}{}", shown.join(separator))?;
         if subjects.len() > shown.len() {
-            write!(out, " and {} more", subjects.len() - shown.len())?;
+            write!(out, "{gap}and {} more (`-o json` lists all)", subjects.len() - shown.len())?;
         }
         writeln!(out, "\n  help: {}", printable(remedy))?;
     }

@@ -100,7 +100,11 @@ pub fn remedy<'a>(
     names: impl IntoIterator<Item = &'a str>,
 ) -> Option<String> {
     let known = known(kind);
-    let is_known = |name: &str| known.iter().any(|spec| spec.name == name);
+    // The name of another kind's config is no slip, and the broker's refusal has the right one.
+    let table = ConfigTable::get();
+    let is_known = |name: &str| {
+        table.topics().chain(table.brokers()).chain(table.groups()).any(|spec| spec.name == name)
+    };
     let mut unknown = names.into_iter().filter(|name| !is_known(name));
     let names = known.iter().map(|spec| spec.name);
     let meant = unknown.find_map(|name| headwater_types::nearest(name, names.clone()))?;
@@ -126,5 +130,6 @@ mod tests {
         assert!(meant.starts_with("did you mean retention.ms?"), "{meant}");
         assert_eq!(remedy(&["cleanup.policy"]), None);
         assert_eq!(remedy(&["something.else"]), None);
+        assert_eq!(remedy(&["log.retention.ms"]), None);
     }
 }

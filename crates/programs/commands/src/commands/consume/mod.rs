@@ -110,7 +110,9 @@ impl Consume {
             true => look_up(&client, &partitions, OffsetSpec::Latest, settings.isolation).await?,
             false => BTreeMap::new(),
         };
-        tell_of_open_transactions(&ends, &log_ends);
+        if !matches!(self.start(), From::End) {
+            tell_of_open_transactions(&ends, &log_ends);
+        }
         let places = match self.group {
             Some(_) => Vec::new(),
             None => self.places(&client, &settings, partitions, &ends).await?,

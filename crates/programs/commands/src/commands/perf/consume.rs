@@ -46,7 +46,7 @@ pub struct Consume {
 struct Report {
     records: u64,
     bytes: u64,
-    /// From the first record to the last.
+    /// From the first record to the last, or from the start if all came at once.
     seconds: f64,
     records_per_second: f64,
     megabytes_per_second: f64,
@@ -124,13 +124,15 @@ impl Consume {
             return Err(error.into());
         }
         let first = first.unwrap_or(begun);
-        let seconds = last.duration_since(first).as_secs_f64().max(f64::EPSILON);
+        let since = if last > first { first } else { begun };
+        let seconds = last.duration_since(since).as_secs_f64();
+        let rate = |amount: f64| if seconds > 0.0 { amount / seconds } else { 0.0 };
         let report = Report {
             records,
             bytes,
             seconds,
-            records_per_second: records as f64 / seconds,
-            megabytes_per_second: bytes as f64 / 1e6 / seconds,
+            records_per_second: rate(records as f64),
+            megabytes_per_second: rate(bytes as f64 / 1e6),
             first_record_ms: first.duration_since(begun).as_secs_f64() * 1e3,
         };
         let printed = print(format, &report, |report, out| {

@@ -39,7 +39,8 @@ impl DeleteRecords {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         if let Some(kind) = ServiceTopics::default().kind(&self.topic).filter(|_| !self.force) {
             let text = format!("topic {} holds the state of {}", self.topic, kind.service());
-            let remedy = "--force empties it, and that state is lost";
+            let step = "pass --force to empty it and lose that state";
+            let remedy = crate::service_state::with_protection(step, &self.topic, kind);
             return Err(Failure::failed(text).with_remedy(remedy).into());
         }
         let some = (!self.partition.is_empty()).then(|| self.partition.iter().copied().collect());
