@@ -55,7 +55,7 @@ pub(super) const HASH: Setting = Setting::list(
 ).of(Syntax::Pattern);
 pub(super) const TRUNCATE: Setting = Setting::list(
     "column.truncate.to.*.chars",
-    "The columns whose texts or bytes are cut to this length. A column of the key is refused.",
+    "The columns whose texts or bytes are cut to this length. Below 255, a column of the key is refused.",
 )
 .of(Syntax::Pattern);
 const KEY_COLUMNS: Setting = Setting::text(

@@ -18,6 +18,9 @@ pub struct Column<'a> {
     pub length: Option<usize>,
 }
 
+/// A truncation to so many characters or more bounds a record's size and is no mask, so a key stays whole under it.
+const SIZE_LIMIT_CHARS_MIN: usize = 255;
+
 /// The treatment of one column in the value or the key.
 enum Field {
     Hidden,
@@ -153,7 +156,7 @@ fn masked_in_key(
             "the column {name} of the key cannot be hashed, because it is not text: choose another key with \
              message.key.columns, and put the column in column.exclude.list"
         ))),
-        Some(Mask::Truncate(count)) if is_cut(column, *count) => {
+        Some(Mask::Truncate(count)) if *count < SIZE_LIMIT_CHARS_MIN && is_cut(column, *count) => {
             Err(exposed_key(name, "is truncated"))
         }
         _ => Ok((column.schema.clone(), Field::Plain)),
@@ -230,6 +233,17 @@ mod tests {
         );
         assert_eq!(emitter.records.len(), 3, "a delete, its tombstone and an insert");
         assert!(!format!("{:?}", emitter.records).contains("marker"));
+    }
+
+    #[test]
+    fn a_size_limit_leaves_a_key_of_any_length_whole() {
+        let column = Column { name: "id", schema: required(Type::String).unwrap(), length: None };
+        for (count, is_accepted) in [(254, false), (255, true)] {
+            let name = format!("column.truncate.to.{count}.chars");
+            let (common, _) = describe(&[(&name, ".*")], Type::String);
+            let field = masked_in_key(&common, "s.t.id", &column);
+            assert_eq!(matches!(field, Ok((_, Field::Plain))), is_accepted, "{count}");
+        }
     }
 
     #[test]
