@@ -140,8 +140,6 @@ pub mod finding {
     pub const DENIED_WRITES: &str = "denied-writes";
     /// The clusters differ. The message names both values, so that another difference has another id.
     pub const DIFFERENCE: &str = "difference";
-    /// A difference, an open transaction or a job that concerns a topic which the caller may not describe.
-    pub const HIDDEN: &str = "hidden";
     /// An operator has accepted a difference.
     pub const ACCEPTED: &str = "accepted";
     /// A part of the clusters was not compared.
