@@ -9,6 +9,9 @@ mod backup;
 mod cdc_tables;
 mod connect;
 mod demo;
+// It shares the tenant's requests, and needs all connectors.
+#[cfg(all(target_os = "linux", feature = "default"))]
+mod markers;
 #[cfg(target_os = "linux")]
 mod memory;
 mod node_file;

@@ -106,15 +106,17 @@ impl Api {
 
     /// The request with its header. `serial` makes its new names unique.
     pub fn frame(&self, filling: Filling, topic_id: TopicId, serial: usize) -> Vec<u8> {
-        self.build(filling, topic_id, serial, false)
+        self.frame_with_null(filling, topic_id, serial, false)
     }
 
     /// The same, but with `is_null` the long array is null, if it may be.
-    pub fn frame_with_null(&self, filling: Filling, topic_id: TopicId, is_null: bool) -> Vec<u8> {
-        self.build(filling, topic_id, 0, is_null)
-    }
-
-    fn build(&self, filling: Filling, topic_id: TopicId, serial: usize, is_null: bool) -> Vec<u8> {
+    pub fn frame_with_null(
+        &self,
+        filling: Filling,
+        topic_id: TopicId,
+        serial: usize,
+        is_null: bool,
+    ) -> Vec<u8> {
         let mut found = Vec::new();
         arrays(&self.fields, filling.version, &mut found);
         // The tenant keeps its own topic.

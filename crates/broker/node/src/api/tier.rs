@@ -12,6 +12,7 @@ use headwater_protocol::Refuse;
 use headwater_protocol::extension::tier::{action, backup_tag, store_tag};
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
 use headwater_protocol::wire::{Str, TaggedFields};
+use headwater_tier::OwnerReport;
 use headwater_types::{ErrorCode, hidden};
 
 const TOO_LATE: Str =
@@ -100,7 +101,15 @@ fn hide_topics(call: &Call<'_>, mut response: TierResponse) -> TierResponse {
         return TierRequest::default().refused(error, Some(NEEDS_ALL_TOPICS));
     }
     let shown = |text: &str| call.shown_text(text);
-    response.error_message = response.error_message.as_deref().map(shown);
+    response.error_message =
+        response.error_message.as_deref().map(|text| shown(&without_owners_topics(text)));
+    let fields = &mut response.unknown_tagged_fields;
+    if let Some(mut report) = fields.get(store_tag::OWNER).and_then(|it| OwnerReport::decode(it)) {
+        for topic in report.owner.iter_mut().flat_map(|owner| &mut owner.topics) {
+            *topic = call.shown_name(topic).to_string();
+        }
+        fields.insert(store_tag::OWNER, report.encode());
+    }
     response.store_problem = response.store_problem.as_deref().map(shown);
     change_texts(&mut response.unknown_tagged_fields, shown);
     for topic in response.topics.iter_mut().filter(|topic| !call.may_describe(&topic.name)) {
@@ -115,6 +124,15 @@ fn hide_topics(call: &Call<'_>, mut response: TierResponse) -> TierResponse {
         }
     }
     response
+}
+
+/// A refused take-over lists the owner's topics in brackets. This cluster may not have them.
+fn without_owners_topics(text: &str) -> String {
+    let list = text.split_once("tiered topics ");
+    match list.and_then(|(before, rest)| Some((before, rest.split_once(')')?.1))) {
+        Some((before, after)) => format!("{before}tiered topics {}){after}", hidden::NAMELESS),
+        None => text.to_owned(),
+    }
 }
 
 fn change_texts(fields: &mut TaggedFields, change: impl Fn(&str) -> Str) {

@@ -1,7 +1,7 @@
 //! Removes the topics that a caller may not describe from a page of metrics.
 
 use super::{Guard, Permissions, Resource};
-use headwater_client::protocol::types::hidden::redact;
+use headwater_client::protocol::types::hidden::{NAMELESS, redact};
 use headwater_security::Principal;
 use headwater_security::acl::Operation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,12 +44,17 @@ fn hide_topics(page: String, is_visible: impl Fn(&str) -> bool) -> String {
     }
     let mut redacted = String::with_capacity(page.len());
     for line in page.split_inclusive('\n') {
-        let (mut label, mut is_value) = ("", false);
+        let (mut label, mut is_value, mut has_hidden) = ("", false, false);
         for part in line.split_inclusive('"') {
             // The connector of a topic's table, and its clients, are named after the topic.
-            let may_name_topic = ["topic=\"", "table=\"", "connector=\"", "clientId=\""];
+            let may_name_topic = ["topic=\"", "connector=\"", "clientId=\""];
             if is_value && may_name_topic.iter().any(|it| label.ends_with(it)) {
-                redacted.push_str(&redact(part, |word| shown.get(word).cloned()));
+                let value = redact(part, |word| shown.get(word).cloned());
+                has_hidden |= value != part;
+                redacted.push_str(&value);
+            } else if is_value && has_hidden && label.ends_with("table=\"") {
+                // The name of that table is another spelling of the topic's.
+                redacted.extend([NAMELESS, "\""]);
             } else {
                 redacted.push_str(part);
             }
@@ -68,14 +73,14 @@ mod tests {
 
     #[test]
     fn the_series_of_hidden_topics_stay_apart_under_numbers() {
-        let page = |first: &str, second: &str| {
+        let page = |first: &str, second: &str, table: &str| {
             format!(
                 "# HELP lag The lag.\nlag{{topic=\"{first}\",state=\"pay\"}} 1\nlag{{topic=\"{second}\"}} 2\n\
-                 lag{{topic=\"pay-eu\"}} 3\ntasks{{connector=\"iceberg-{second}\"}} 4\n"
+                 lag{{topic=\"pay-eu\"}} 3\ntasks{{connector=\"iceberg-{second}\",table=\"{table}\"}} 4\n"
             )
         };
-        let shown = hide_topics(page("lag", "pay"), |topic| topic == "pay-eu");
-        assert_eq!(shown, page("[hidden:1]", "[hidden:2]"));
-        assert_eq!(hide_topics(page("lag", "pay"), |_| true), page("lag", "pay"));
+        let shown = hide_topics(page("lag", "pay", "a.pay"), |topic| topic == "pay-eu");
+        assert_eq!(shown, page("[hidden:1]", "[hidden:2]", "[hidden]"));
+        assert_eq!(hide_topics(page("lag", "pay", "a.pay"), |_| true), page("lag", "pay", "a.pay"));
     }
 }
