@@ -30,6 +30,10 @@ pub(super) fn check<'a, 'b>(
 
 /// Whether two names differ only in case and separators, and in at most one swap or one omitted inner letter.
 fn is_slip(one: &str, other: &str) -> bool {
+    // Systems mark their own fields so, as in `_id` and `__deleted`.
+    if one.starts_with('_') != other.starts_with('_') {
+        return false;
+    }
     let is_long = one.len().max(other.len()) >= NAME_LETTERS_MIN;
     let (mut one, mut other) = (letters(one), letters(other));
     let mut is_inner = false;
@@ -67,6 +71,7 @@ mod tests {
         }
         for (hidden, fields) in [
             ("ip", "id"),
+            ("_id,__deleted", "id,deleted"),
             ("email", "emails,mail"),
             ("address2", "address,address1"),
             ("name", "name,NAME"),
