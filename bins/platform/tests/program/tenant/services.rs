@@ -158,7 +158,7 @@ impl Tenant {
                     "kafka.topic": OUTPUT,
                     "iterations": "1",
                     "tasks.max": count.to_string(),
-                    "note": text,
+                    "confluent.topic": text,
                 });
                 let path = format!("/connectors/{short_name}");
                 let is_accepted = accepted(&self.connect, &format!("PUT {path}/config"), &config.to_string());

@@ -158,7 +158,7 @@ async fn a_host_or_subnet_only_ever_denies() {
     let admin = site.admin("broker");
     let denial = Acl::deny("User:bob", Operation::Read, reads_orders("User:bob").resource());
     let mut acls = vec![reads_orders("User:bob"), denial.unwrap().with_host("10.0.0.0/8").unwrap()];
-    let hosts = ["0.0.0.0", "0.0.0.0/0", "0.0.0.0/1", "127.0.0.0/8"];
+    let hosts = ["0.0.0.0/32", "0.0.0.0/0", "0.0.0.0/1", "127.0.0.0/8"];
     acls.extend(hosts.map(|host| reads_orders("User:alice").with_host(host).unwrap()));
     acls.push(reads_orders("User:carol"));
     assert!(admin.create_acls(acls).await.iter().all(Result::is_ok));
