@@ -147,7 +147,7 @@ async fn a_dead_server_is_passed_over() {
     let dead = socket.local_addr().unwrap().to_string();
     assert!(start(&dead, "").await.err().unwrap().is_transient());
     let (url, _seen) = serve(|_| items(&[201])).await;
-    let mut task = start(&format!("{dead},{url}/"), LOGIN).await.unwrap();
+    let mut task = start(&format!("http://{dead},{url}/"), LOGIN).await.unwrap();
     assert!(rejected(task.put(&records("t", &[("a", "{}")])).await).is_empty());
 }
 
