@@ -38,7 +38,7 @@ const PIECES_MAX: usize = 8;
 /// Error texts keep a shorter piece, because its removal would garble them.
 const PIECE_BYTES_MIN: usize = 4;
 
-/// What a plugin's table says about a setting.
+/// The declaration of a setting in its plugin's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Declared {
     /// It is a password.

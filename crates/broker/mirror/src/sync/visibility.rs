@@ -31,7 +31,7 @@ enum Names {
     Prefixed(String),
 }
 
-/// What the source tells the mirror about its ACLs.
+/// The source's answer when the mirror lists its ACLs.
 enum SourceAcls {
     NoAuthorizer,
     Listed(Vec<Acl>),
